@@ -21,7 +21,10 @@ Nothing here waits for time to pass. Under a stopped clock, work goes on until n
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from pyredis.engine.sessions.session import Session
 
 TIME_SLICE_NS: Final = 10_000_000
 SHARE_FACTOR: Final = 3
@@ -38,7 +41,7 @@ class Budget:
         self.start_ns = 0  # when the current batch began
         self.unread_since_ms: int | None = None  # set by the shell while clients await their turn
         self.is_behind = False  # some work has taken a share, in this batch or in the last
-        self.debt_ns = 0
+        self.debts_ns: dict[Session, int] = {}
         self._granted_ns = 0  # the sum of the shares since ``settle``
 
     def take_share_ns(self) -> int:
@@ -52,19 +55,29 @@ class Budget:
     def catch_up(self, step: Callable[[], bool]) -> None:
         """Repeat a short piece of work for one share, or until it returns False: none is left."""
         end_ns = self.take_share_ns() + self.clock_ns()
-        while step() and self.clock_ns() < end_ns:
-            pass
+        while step():
+            overrun_ns = self.clock_ns() - end_ns
+            if overrun_ns >= 0:
+                self._granted_ns += overrun_ns
+                return
 
-    def charge(self, spent_ns: int) -> bool:
+    def charge(self, session: Session, spent_ns: int) -> bool:
         """Record the duration of one client's turn, and return whether it has caused a debt."""
         overrun_ns = spent_ns - TIME_SLICE_NS
         if overrun_ns <= 0 or not self.is_behind:
             return False
-        self.debt_ns += SHARE_FACTOR * overrun_ns
+        self.debts_ns[session] = self.debts_ns.get(session, 0) + SHARE_FACTOR * overrun_ns
         return True
 
-    def settle(self) -> None:
-        """Deduct a batch's shares from the debt. If no work needed a share, cancel the debt."""
+    def settle(self) -> list[Session]:
+        """Divide a batch's shares equally among the debts, and return the clients that are free."""
         self.is_behind = self._granted_ns > 0
-        self.debt_ns = max(0, self.debt_ns - self._granted_ns) if self.is_behind else 0
+        debts_ns = self.debts_ns
+        for session in debts_ns:
+            debts_ns[session] -= self._granted_ns // len(debts_ns)
         self._granted_ns = 0
+        # If no work has needed a share, all of it has caught up, and nothing is owed any more.
+        free = [each for each in debts_ns if debts_ns[each] <= 0 or not self.is_behind]
+        for session in free:
+            del debts_ns[session]
+        return free

@@ -272,7 +272,7 @@ class Engine(Hooks):
         if self.expire.is_behind:
             run(self._expire, self.budget.take_share_ns())
         if self.budget.is_behind:
-            self.budget.settle()
+            unblocker.preempted += self.budget.settle()
         if unblocker.resumed:
             run(unblocker.resume)
         for job in self.before_reply.callbacks:
@@ -300,7 +300,9 @@ class Engine(Hooks):
         """Return the monotonic time by which a batch must run even without input, or None."""
         blocked = self.waiters.blocked
         unblocker = self.unblocker
-        if unblocker.resumed or unblocker.preempted or self.lazyfree.queue or self.expire.is_behind:
+        if unblocker.resumed or unblocker.preempted or self.budget.debts_ns:
+            return self.ks.monotonic_ms
+        if self.lazyfree.queue or self.expire.is_behind:
             return self.ks.monotonic_ms
         if blocked and (self.waiters.for_freeing or unblocker.pause_lifted):
             return self.ks.monotonic_ms

@@ -15,6 +15,7 @@ from pyredis.engine import general
 from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import POSTPONED
+from pyredis.engine.limits import WHOLE_PIPELINE_MAX
 from pyredis.engine.sessions.session import Block, Session
 from pyredis.protocol.resp import Error
 
@@ -39,6 +40,11 @@ class Unblocker:
     # Time slices. A pipeline of fast commands can take seconds in total. After a few milliseconds
     # the other clients are served first, and nothing is read from this one until it resumes.
 
+    @property
+    def has_deferred(self) -> bool:
+        """Whether any client waits for its next time slice."""
+        return bool(self.preempted or self._engine.budget.debts_ns)
+
     def end_time_slice(self, session: Session) -> None:
         """Defer the rest of a client's pipeline to a later event loop iteration, for fairness."""
         if not session.is_preempted:
@@ -47,8 +53,12 @@ class Unblocker:
 
     def charge(self, session: Session, spent_ns: int) -> None:
         """Make a client wait if its turn of ``spent_ns`` has caused a debt (``budget.py``)."""
-        if not session.is_node and self._engine.budget.charge(spent_ns):
-            self.end_time_slice(session)
+        if session.is_node or session.blocked is not None:
+            return  # A node's input is urgent, and a blocked client's may be its disconnection.
+        if self._engine.budget.charge(session, spent_ns):
+            session.is_preempted = True
+            if session in self.preempted:
+                self.preempted.remove(session)  # It returns there when the debt has been paid.
 
     def resume_time_slices(self) -> None:
         """Resume deferred pipelines for one time slice, in every second event loop iteration.
@@ -57,10 +67,9 @@ class Unblocker:
         do not wait for the next slice too.
         """
         engine = self._engine
-        if not self._has_yielded or engine.budget.debt_ns:
-            self._has_yielded = True
+        self._has_yielded = not self._has_yielded
+        if self._has_yielded:
             return
-        self._has_yielded = False
         start_ns = engine.clock_ns()
         end_ns = start_ns + TIME_SLICE_NS
         while self.preempted and start_ns <= end_ns:
@@ -259,11 +268,17 @@ class Unblocker:
         engine.refresh_all()
 
     def _resume_paused(self) -> None:
-        """Retry the postponed commands in order of arrival."""
+        """Retry the postponed commands in order of arrival, for one time slice."""
         engine = self._engine
         self.pause_lifted = False
         engine.refresh_all()
-        for session in list(engine.waiters.for_pause):
+        end_ns = engine.clock_ns() + TIME_SLICE_NS
+        for done, session in enumerate(list(engine.waiters.for_pause)):
+            is_overdue = done >= WHOLE_PIPELINE_MAX and engine.clock_ns() > end_ns
+            # During another pause, commands may be postponed again, and slices would never end.
+            if is_overdue and not engine.pause.active:
+                self.pause_lifted = True  # The next batch goes on.
+                break
             state = engine.waiters.release(session)
             if state is not None:
                 session.postponed = False

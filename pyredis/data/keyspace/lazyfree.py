@@ -6,6 +6,9 @@ values here instead: they leave the keyspace immediately and are freed in small 
 thread for this. Under the GIL a thread would gain nothing, so the steps get a share of each batch
 (``engine/budget.py``). A synchronous FLUSHALL uses them too, and blocks only its own client.
 
+COPY can create values faster than any share frees them in steps. So while the queue is far behind,
+new values are freed at once, as by DEL. That bounds the memory that the queue holds.
+
 Freeing is independent of the data type: the dicts, lists, sets and deques inside a value are
 emptied from their cheap end, and nested containers are emptied in turn. Two invariants make this
 safe: a value passed here has no other references, and values never share containers.
@@ -20,11 +23,11 @@ so a database that holds only strings is dropped in one step once it is small en
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from gc import get_referents
 from itertools import repeat
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.data.datatypes.packed import PACKED_CLASSES
 from pyredis.data.datatypes.registry import BY_CLASS, type_of
@@ -39,6 +42,10 @@ SMALL_MAX: Final = 64  # values with at most this many elements are freed immedi
 SLICE_NS: Final = 1_000_000
 _CHUNK: Final = 256  # elements freed between two clock readings
 _BULK_MAX: Final = 50_000  # a dict of this many strings is cleared in about two milliseconds
+# The delay of the queue from which a new value is freed at once. It grows with the value's size,
+# because so does the pause for which all clients then wait.
+_DELAY_MAX_NS: Final = 50_000_000
+_DELAY_PER_ELEMENT_NS: Final = 2000
 _PARTS_DEPTH: Final = 3  # a value, its list of blocks, ...
 
 _CONTAINERS: Final = frozenset((dict, defaultdict, list, set, deque))
@@ -46,6 +53,11 @@ _PLAIN: Final = STRING_TYPES | PACKED_CLASSES | {float, str, bool, tuple, type(N
 # The objects of these modules share no containers.
 _OWN_PACKAGES: Final = ("pyredis.data.structures.", "pyredis.modules.")
 _SORTED: Final = ("SortedDict", "SortedList")  # by name: their library is imported on first use
+
+
+class _Job(NamedTuple):
+    steps: Iterator[None]  # frees a chunk of a value or a database whenever it is advanced
+    queued_ns: int
 
 
 class LazyFree:
@@ -57,21 +69,30 @@ class LazyFree:
         self.freed = 0
         self.queued_databases = 0  # databases queued so far
         self.freed_databases = 0  # databases completely freed so far
-        # One generator for each value or database, which frees a chunk whenever it is advanced.
-        self.queue: deque[Iterator[None]] = deque()
+        self.queue: deque[_Job] = deque()
 
     def add(self, value: Value) -> None:
         """Free a value that the caller has just taken out of the keyspace; later if it is large."""
-        if type(value) not in _PLAIN and _is_large(value):
-            self.queue.append(self._free_value(value))
-            self.pending += 1
+        if _size(value) > SMALL_MAX:
+            self._enqueue([value], self._free_value(value))
 
     def add_database(self, data: dict[bytes, Value], tables: Iterable[object] = ()) -> None:
         """Take over the values and the ``Database.tables`` of a database that is being flushed."""
-        if data:
-            self.queue.append(self._free_database(data, list(tables)))
+        if data and self._enqueue(data.values(), self._free_database(data, list(tables))):
             self.queued_databases += 1
-            self.pending += len(data)
+
+    def _enqueue(self, values: Collection[Value], steps: Iterator[None]) -> bool:
+        """Queue the steps that free ``values``. Return False instead if the queue is far behind."""
+        now_ns = self._clock.monotonic_ns()
+        delay_ns = now_ns - self.queue[0].queued_ns if self.queue else 0
+        size_min = (delay_ns - _DELAY_MAX_NS) // _DELAY_PER_ELEMENT_NS
+        # The first comparison avoids visiting each value of a large database.
+        if len(values) < size_min and sum(map(_size, values)) < size_min:
+            self.freed += len(values)
+            return False
+        self.queue.append(_Job(steps, now_ns))
+        self.pending += len(values)
+        return True
 
     def reset_stats(self) -> None:
         """Reset the count of freed values (CONFIG RESETSTAT)."""
@@ -80,7 +101,7 @@ class LazyFree:
     def step(self) -> bool:
         """Free the next chunk, and return whether any remain. The queue must not be empty."""
         try:
-            next(self.queue[0])
+            next(self.queue[0].steps)
         except StopIteration:
             self.queue.popleft()
         return bool(self.queue)
@@ -115,7 +136,7 @@ class LazyFree:
     def _free_keys(self, data: dict[bytes, Value]) -> Iterator[None]:
         """Free one chunk of a flushed database's keys, with their values."""
         count = min(_CHUNK, len(data))
-        large = [each for each in _take_chunk(data) if type(each) not in _PLAIN and _is_large(each)]
+        large = [each for each in _take_chunk(data) if _size(each) > SMALL_MAX]
         self._finished(count - len(large))
         yield
         while large:
@@ -126,8 +147,9 @@ class LazyFree:
         self.freed += count
 
 
-def _is_large(value: Value) -> bool:
-    return type_of(value).free_effort(value) > SMALL_MAX
+def _size(value: Value) -> int:
+    """Return the number of elements that must be freed one by one."""
+    return 1 if type(value) in _PLAIN else type_of(value).free_effort(value)
 
 
 def _empty(stack: list[Any]) -> Iterator[None]:

@@ -28,7 +28,7 @@ import errno
 import socket
 import ssl
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.interfaces.machine import (
@@ -74,6 +74,8 @@ LATE_ANSWER_S: Final = 2.0
 LOG_AGAIN_S: Final = 60
 """The minimum interval between logs of an accept error, which recurs in every loop iteration."""
 
+_SAMPLE_BYTES: Final = 512
+_SAMPLE_ARGUMENTS_MAX: Final = 6
 _CLOSED: Final = "Connection closed by peer"
 
 _LinkEvent = Connected | Accepted | Received | Lost
@@ -103,7 +105,7 @@ class Driver:
         self.deliver = deliver
         self.log = log
         self.clock_ns = clock_ns
-        self.behind: list[Link] = []  # the links whose last read has probably left input unread
+        self.behind: dict[Link, None] = {}  # the links that probably have more input
         self.resolver = Resolver(loop)
         self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``LATE_ANSWER_S``
         self._links: dict[int, Link] = {}
@@ -145,8 +147,6 @@ class Driver:
 
     def serve(self) -> None:
         """Read each ready link once, and deliver all events. Call this at the start of a batch."""
-        if self.behind:
-            self.behind = []  # The poller has reported these links again.
         for fd, events in self._poller.take():
             if (link := self._watched.get(fd)) is not None:
                 self._serve_link(link, events)
@@ -156,7 +156,7 @@ class Driver:
 
     def read_more(self) -> bool:
         """Read each link that is behind once more, and return whether any is still behind."""
-        links, self.behind = self.behind, []
+        links, self.behind = self.behind, {}
         for link in links:
             if self._watched.get(link.fd) is link:
                 self._serve_link(link, READABLE)
@@ -170,10 +170,12 @@ class Driver:
             self._failed(link.number, error)
             return
         self._deliver_events()
+        if link.pieces:
+            self.behind[link] = None
         if size < READ_BYTES:
             link.read_bytes = READ_BYTES
             return
-        self.behind.append(link)
+        self.behind[link] = None
         affordable_bytes = size * READ_NS // max(1, self.clock_ns() - start_ns)
         link.read_bytes = min(max(affordable_bytes, READ_BYTES), READ_MAX_BYTES)
 
@@ -276,6 +278,7 @@ class Link:
         self._is_inbound = action.link < 0
         self.fd = -1
         self.read_bytes = READ_BYTES  # the size of the next read
+        self.pieces: deque[bytes] = deque()  # input that has been read, but not yet reported
         self._driver = driver
         self._loop = driver.loop
         self._host = action.host
@@ -420,6 +423,9 @@ class Link:
 
     def _on_readable(self) -> int:
         assert self._sock is not None
+        if self.pieces:
+            self._report_piece()
+            return 0
         try:
             data = self._sock.recv(self.read_bytes)
         except (BlockingIOError, InterruptedError):
@@ -434,7 +440,11 @@ class Link:
         return len(data)
 
     def _received(self, data: bytes) -> None:
-        self._driver.report(Received(self.number, data))
+        self.pieces += _cut_after_short_commands(data)
+        self._report_piece()
+
+    def _report_piece(self) -> None:
+        self._driver.report(Received(self.number, self.pieces.popleft()))
 
     def _ended(self) -> None:
         self.report_lost(_CLOSED)
@@ -483,6 +493,8 @@ class Link:
         if self._is_held and not self._is_lost:
             self._is_held = False
             self._driver.watch(self)
+            if self.pieces:
+                self._driver.behind[self] = None
             self._driver.want_write(self, wanted=self._waits_for_writable)
 
     # Ending
@@ -491,6 +503,8 @@ class Link:
         """Report the link as ``Lost``, once."""
         if not self._is_lost:
             self._is_lost = True
+            while self.pieces:
+                self._report_piece()
             self._stop_watching()
             self._driver.report(Lost(self.number, reason, is_refused=is_refused))
             self._driver.request_batch()
@@ -589,6 +603,20 @@ class TLSLink(Link):
     def _push(self) -> None:
         if self._outgoing.pending:
             self._write(self._outgoing.read())
+
+
+def _cut_after_short_commands(data: bytes) -> Iterator[bytes]:
+    """Cut input into pieces with little more than ``READ_BYTES`` of short commands each.
+
+    A read is large because earlier input was cheap. If short commands follow, running them all at
+    once would make a long batch. A sample with the headers of many arguments reveals them.
+    """
+    start = 0
+    for end in range(READ_BYTES, len(data), READ_BYTES):
+        if data.count(b"\r\n$", end - _SAMPLE_BYTES, end) > _SAMPLE_ARGUMENTS_MAX:
+            yield data[start:end]
+            start = end
+    yield data[start:]
 
 
 def _reason(error: OSError) -> str:

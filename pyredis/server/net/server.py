@@ -128,6 +128,8 @@ class Server:
         for user, driver in self._drivers:
             if actions := user.take_actions():
                 driver.perform(actions)
+            if driver.behind:
+                self._batches.request_after_poll()
         try:
             deadline_ms = engine.deadline_ms()
         except Exception:

@@ -9,9 +9,8 @@ They would take the delay for a failure, and our own timers would overtake their
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.server.net.poller import READABLE, WRITABLE, Poller, Ready
@@ -20,11 +19,6 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.server.net.connection import Connection
-
-
-class _Waiting(NamedTuple):
-    connection: Connection
-    since_ms: int  # Its input has arrived after this monotonic time.
 
 
 class Turns:
@@ -37,8 +31,9 @@ class Turns:
         self._budget = engine.budget
         self._poller = poller
         self._connections = connections
-        self.waiting: deque[_Waiting] = deque()
-        self.held: dict[Connection, None] = {}  # not read until their earlier requests have run
+        # The clients with unread input, each with a monotonic time after which that has arrived
+        self.waiting: dict[Connection, int] = {}  # the queue
+        self.held: dict[Connection, int] = {}  # not read until their earlier requests have run
         self._last_batch_ms = engine.monotonic_ms
 
     def take(self) -> Iterable[tuple[int, int]]:
@@ -67,11 +62,17 @@ class Turns:
                 break
             start_ns = now_ns
         self._last_batch_ms = engine.ks.monotonic_ms
-        self._budget.unread_since_ms = self.waiting[0].since_ms if self.waiting else None
+        if self.waiting or self._budget.unread_since_ms is not None:
+            self._report_oldest_input()
+
+    def _report_oldest_input(self) -> None:
+        """Tell the engine since when input has been waiting, so that no timeout overtakes it."""
+        times_ms = [*self.waiting.values(), *self.held.values()]
+        self._budget.unread_since_ms = min(times_ms, default=None)
 
     def _waiting_first(self, arrivals: Iterator[tuple[int, int]]) -> Iterator[tuple[int, int]]:
-        while self.waiting:
-            connection = self.waiting.popleft().connection
+        for connection in list(self.waiting):
+            del self.waiting[connection]
             if connection.session.wire is connection:  # It may have been closed meanwhile.
                 self._poller.rearm(connection.fd)
                 yield connection.fd, READABLE
@@ -88,12 +89,15 @@ class Turns:
             connection = self._connections.get(fd)
             if connection is None or events == WRITABLE or connection.session.is_node:
                 yield fd, events
+            elif connection.session.blocked is not None:
+                # Reading it runs nothing. If it has disconnected, no element must be popped for it.
+                yield fd, events
             elif not connection.session.inputs and not has_served_newcomer:
                 # Only its first request tells whether a new connection belongs to a node.
                 has_served_newcomer = True
                 yield fd, events
             else:
-                self.waiting.append(_Waiting(connection, self._last_batch_ms))
+                self.waiting.setdefault(connection, self._last_batch_ms)
                 self._poller.suspend(fd)
                 if events & WRITABLE:
                     yield fd, WRITABLE
@@ -103,15 +107,14 @@ class Turns:
         if not self._must_hold(connection.session):
             return False
         self._poller.suspend(connection.fd)
-        self.held[connection] = None
+        self.held.setdefault(connection, self._last_batch_ms)
+        self._report_oldest_input()
         return True
 
     def release(self) -> None:
-        """Watch the held clients that may be read again."""
+        """Queue the held clients that may be read again."""
         for connection in [each for each in self.held if not self._must_hold(each.session)]:
-            del self.held[connection]
-            if connection.session.wire is connection:
-                self._poller.rearm(connection.fd)
+            self.waiting[connection] = self.held.pop(connection)
 
     def _must_hold(self, session: Session) -> bool:
         # A client is not read if it has used up its time slice, or if it waits for eviction, which

@@ -16,7 +16,7 @@ import pytest
 
 from pyredis.base.interfaces.machine import Connect, Event, Received
 from pyredis.data.keyspace import lazyfree
-from pyredis.server.net.driver import READ_BYTES, READ_MAX_BYTES
+from pyredis.server.net.driver import READ_BYTES, READ_MAX_BYTES, Link
 from tests.server.net.rig import HOST, PATIENCE_S, Client, Rig
 
 Start = Callable[..., Rig]
@@ -142,6 +142,27 @@ def test_a_waiting_client_is_not_idle(start: Start) -> None:
     assert [client.receive() for client in crowd] == [b"+OK\r\n"] * 5
 
 
+def test_a_blocked_client_is_seen_to_disconnect_without_waiting(start: Start) -> None:
+    rig = start()
+    consumer = rig.connect()
+    send(consumer, "BLPOP k 0")
+    crowd = saturate(rig)
+    consumer.sock.close()
+    rig.until(lambda: not consumer.session.blocked)
+    assert served(crowd) < 30
+
+
+def test_postponed_commands_resume_in_several_batches(start: Start) -> None:
+    rig = start()
+    crowd = [rig.connect() for _ in range(40)]
+    rig.connect()("CLIENT PAUSE 100")
+    for client in crowd:
+        send(client, "DEBUG SLEEP 0.001")
+    rig.wait(150)
+    assert [client.receive() for client in crowd] == [b"+OK\r\n"] * 40
+    assert rig.engine.stats.cycle_max_ns == 16_000_000
+
+
 # Work that is behind
 
 
@@ -151,6 +172,7 @@ def test_lazy_freeing_keeps_up(
 ) -> None:
     rig = start()
     monkeypatch.setattr(lazyfree, "_take_chunk", taking_1_ms(rig, lazyfree._take_chunk))
+    monkeypatch.setattr(lazyfree, "_DELAY_MAX_NS", 10**12)  # The shares alone must suffice.
     crowd = [rig.connect() for _ in range(4)]
     for _ in range(2 * command_ms):  # Freeing a copy takes twice as long as making it.
         crowd[0]("RPUSH list" + " x" * 256)
@@ -164,17 +186,50 @@ def test_lazy_freeing_keeps_up(
     assert rig.engine.stats.cycle_max_ns <= (max(command_ms, 12) + 30) * 1_000_000
 
 
-def test_a_debt_delays_only_the_client_that_has_caused_it(
-    start: Start, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.fixture
+def slow(start: Start, monkeypatch: pytest.MonkeyPatch) -> Client:
+    """A client that has left 200 ms of freeing."""
     rig = start()
     monkeypatch.setattr(lazyfree, "_take_chunk", taking_1_ms(rig, lazyfree._take_chunk))
-    slow, other = rig.connect(), rig.connect()
+    client = rig.connect()
     for _ in range(200):
-        slow("RPUSH list" + " x" * 256)
-    slow("UNLINK list")
+        client("RPUSH list" + " x" * 256)
+    client("COPY list copy", "UNLINK copy")
+    return client
+
+
+@pytest.mark.parametrize("removal", ["UNLINK copy", "FLUSHDB ASYNC"])
+def test_values_that_are_cheaper_to_copy_than_to_free_do_not_pile_up(
+    slow: Client, removal: str
+) -> None:
+    for _ in range(60):
+        slow("COPY list copy DB 1", "SELECT 1", removal, "SELECT 0", "DEBUG SLEEP 0.005")
+    freeing = slow.rig.engine.lazyfree
+    assert freeing.pending < 10
+    assert freeing.pending + freeing.freed == 61
+
+
+def test_a_timeout_does_not_overtake_a_client_in_debt(slow: Client) -> None:
+    consumer = slow.rig.connect()
     slow("DEBUG SLEEP 1")
-    assert other("PING") == b"PONG"
+    send(consumer, "BLPOP k 0.05")
+    send(slow, "RPUSH k v")
+    assert consumer.receive() == b"*2\r\n$1\r\nk\r\n$1\r\nv\r\n"
+
+
+def test_a_blocked_client_is_seen_to_disconnect_despite_its_slow_command(slow: Client) -> None:
+    slow("DEBUG SLEEP 1", "BLPOP k 0")
+    slow.sock.close()
+    slow.rig.until(lambda: not slow.session.blocked)
+    assert slow.rig.engine.lazyfree.pending
+
+
+def test_a_debt_delays_only_the_client_that_has_caused_it(slow: Client) -> None:
+    rig = slow.rig
+    other = rig.connect()
+    slow("DEBUG SLEEP 1")
+    send(other, *["DEBUG SLEEP 0.001"] * 20)
+    rig.until(lambda: other.session.calls == 21)
     assert rig.engine.lazyfree.pending
     assert slow("PING") == b"PONG"
     assert not rig.engine.lazyfree.pending
@@ -223,6 +278,37 @@ def test_a_replica_that_does_not_read_gets_no_share(start: Start) -> None:
     assert replica.session.unsent_bytes
 
 
+def open_link(rig: Rig, read_ms: int) -> tuple[socket.socket, Link, list[bytes]]:
+    """Return both ends of a link, and its inputs. Each takes ``read_ms`` to handle."""
+    driver, received = rig.server.driver_of(rig.node.replication), []
+
+    def deliver(event: Event) -> None:
+        if isinstance(event, Received):
+            rig.clock.advance(read_ms)
+            received.append(event.data)
+
+    driver.deliver = deliver
+    with socket.create_server((HOST, 0)) as listener:
+        driver.perform([Connect(1, HOST, listener.getsockname()[1])])
+        peer = rig.stack.enter_context(listener.accept()[0])
+    return peer, driver._links[1], received
+
+
+def test_a_large_read_of_short_commands_is_spread_over_batches(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyredis.server.net.driver.READ_BYTES", 1000)
+    rig = start(hz=1)
+    peer, link, received = open_link(rig, read_ms=10)
+    run_batch(rig)
+    link.read_bytes = READ_MAX_BYTES
+    stream = bytes(5000) + b"*2\r\n$4\r\nINCR\r\n$1\r\nk\r\n" * 500
+    peer.sendall(stream)
+    rig.until(lambda: b"".join(received) == stream)
+    assert [len(piece) for piece in received] == [6000, *[1000] * 9, 500]
+    assert rig.engine.stats.cycle_max_ns == 40_000_000
+
+
 class EndlessInput:
     """Stands in for the socket of a link, which then always has input."""
 
@@ -235,22 +321,12 @@ def test_a_link_gets_a_share_of_each_batch_and_cheap_input_is_read_in_large_piec
     start: Start, monkeypatch: pytest.MonkeyPatch, read_ms: int, last_bytes: int
 ) -> None:
     rig = start()
-    driver, sizes = rig.server.driver_of(rig.node.replication), []
-
-    def deliver(event: Event) -> None:
-        if isinstance(event, Received):
-            rig.clock.advance(read_ms)
-            sizes.append(len(event.data))
-
-    driver.deliver = deliver
-    with socket.create_server((HOST, 0)) as listener:
-        driver.perform([Connect(1, HOST, listener.getsockname()[1])])
-        peer = rig.stack.enter_context(listener.accept()[0])
-    crowd, link = saturate(rig), driver._links[1]
+    peer, link, received = open_link(rig, read_ms)
+    crowd = saturate(rig)
     peer.sendall(b"x")
     assert select.select([link.fd], [], [], PATIENCE_S)[0]
     with monkeypatch.context() as patch:
         patch.setattr(link, "_sock", EndlessInput())
         run_batch(rig)
-    assert (len(sizes), sizes[-1]) == (1 + 30 // read_ms, last_bytes)
+    assert (len(received), len(received[-1])) == (1 + 30 // read_ms, last_bytes)
     assert served(crowd) == 6
