@@ -61,13 +61,14 @@ class Budget:
                 self._granted_ns += overrun_ns
                 return
 
-    def charge(self, session: Session, spent_ns: int) -> bool:
-        """Record the duration of one client's turn, and return whether it has caused a debt."""
-        overrun_ns = spent_ns - TIME_SLICE_NS
-        if overrun_ns <= 0 or not self.is_behind:
-            return False
-        self.debts_ns[session] = self.debts_ns.get(session, 0) + SHARE_FACTOR * overrun_ns
-        return True
+    def debt_for_ns(self, spent_ns: int) -> int:
+        """Return the debt that a client's turn of this duration causes, or 0."""
+        return SHARE_FACTOR * max(0, spent_ns - TIME_SLICE_NS) if self.is_behind else 0
+
+    def add_debt(self, session: Session, debt_ns: int) -> None:
+        """Record that a client must wait for shares of this total length."""
+        self.debts_ns[session] = self.debts_ns.get(session, 0) + debt_ns
+        self.is_behind = True
 
     def settle(self) -> list[Session]:
         """Divide a batch's shares equally among the debts, and return the clients that are free."""

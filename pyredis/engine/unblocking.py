@@ -51,11 +51,12 @@ class Unblocker:
             session.is_preempted = True
             self.preempted.append(session)
 
-    def charge(self, session: Session, spent_ns: int) -> None:
-        """Make a client wait if its turn of ``spent_ns`` has caused a debt (``budget.py``)."""
-        if session.is_node or session.blocked is not None:
+    def charge(self, session: Session, debt_ns: int) -> None:
+        """Make a client wait until work that is behind has run for ``debt_ns`` (``budget.py``)."""
+        if session.trusted or session.is_node or session.blocked is not None:
             return  # A node's input is urgent, and a blocked client's may be its disconnection.
-        if self._engine.budget.charge(session, spent_ns):
+        if debt_ns:
+            self._engine.budget.add_debt(session, debt_ns)
             session.is_preempted = True
             if session in self.preempted:
                 self.preempted.remove(session)  # It returns there when the debt has been paid.
@@ -77,7 +78,7 @@ class Unblocker:
             session.is_preempted = False
             self._run_buffered(session)
             now_ns = engine.clock_ns()
-            self.charge(session, now_ns - start_ns)
+            self.charge(session, engine.budget.debt_for_ns(now_ns - start_ns))
             start_ns = now_ns
 
     def _run_buffered(self, session: Session) -> None:

@@ -7,7 +7,7 @@ from its own keys, so no failover or restart can leave the two in disagreement.
 While there is an index, the catalog is the *indexer* of database 0
 (``data/keyspace/observers.py``). It indexes the keys of a write right after the command. Existing
 keys, large documents and floods of writes are indexed in time slices between batches, so that the
-server keeps answering its peers.
+server keeps answering its peers. The writer of a flood waits for about as long as that takes.
 
 A server without the extra ``search`` keeps the definitions that it gets from a file or from its
 primary, and passes them on. It only builds no index for them.
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
     from pyredis.node.context import DataContext
     from pyredis.persistence.indexes import SavedIndexes
 
-_SLICE_NS: Final = 10_000_000
 _BATCH_NS_MAX: Final = 100_000_000
 """How long all commands of a batch may spend on indexing. The rest is left to the slices."""
 _TRANSACTION_NS_MAX: Final = 400_000_000
@@ -76,6 +75,7 @@ class Catalog:
         self._disposals: list[Work] = []  # the freeing of dropped indexes
         self._batch_ms = 0  # the monotonic time of the last batch that has indexed
         self._spent_ns = 0  # on indexing, in that batch
+        self._key_ns = 0  # an estimate of the time that it takes to index one key
         self.aliases: dict[bytes, bytes] = {}
         self.cursors = Cursors(engine)
         memory.not_counted.append(lambda: self.cursors.memory_bytes)
@@ -248,8 +248,14 @@ class Catalog:
             self._index_writes(live, keys)
 
     def _index_writes(self, live: LiveIndex, keys: deque[bytes]) -> None:
+        count = len(keys)
         while keys or live.is_busy:
             if self._spent_in_batch_ns() >= _BATCH_NS_MAX:
+                if len(keys) < count:
+                    self._key_ns = self._spent_ns // (count - len(keys))
+                # Indexing costs far more than writing, so the usual share would not keep up.
+                if (writer := self._engine.running) is not None:
+                    self._engine.unblocker.charge(writer, len(keys) * self._key_ns)
                 live.postpone(keys)
                 self._schedule()
                 return
@@ -318,8 +324,8 @@ class Catalog:
         return self._spent_ns
 
     def _run_slice(self) -> None:
-        """Work on the backlogs for a moment, at the end of a batch."""
-        limit_ns = self._spent_in_batch_ns() + _SLICE_NS
+        """Work on the backlogs for a share of the batch, at its end."""
+        limit_ns = self._spent_in_batch_ns() + self._engine.budget.take_share_ns()
         for live in self._live.values():
             self._work(live, limit_ns)
         if self._disposals and do_piece(self._disposals[-1], self._engine.clock_ns):

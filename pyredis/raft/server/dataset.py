@@ -149,18 +149,17 @@ class Dataset:
             self.rebuild()
         if self._loading is not None and not self._load(self._loading):
             return
-        if self._apply_next(commit_index):
+        if self.applied_index < commit_index:
             engine.budget.catch_up(lambda: self._apply_next(commit_index))
         if self.applied_index >= min(commit_index, self._rebuilt_index):
             self.is_rebuilding = False
 
     def _apply_next(self, commit_index: int) -> bool:
-        """Apply the next committed entry, if there is one, and return whether more are left."""
-        if self.applied_index < commit_index:
-            self.applied_index += 1
-            command = self._log[self.applied_index].command
-            if len(command) > ID_LENGTH and self._engine.exit_status is None:
-                self._apply(command)
+        """Apply the next entry, and return whether more committed ones are left."""
+        self.applied_index += 1
+        command = self._log[self.applied_index].command
+        if len(command) > ID_LENGTH and self._engine.exit_status is None:
+            self._apply(command)
         return self.applied_index < commit_index
 
     def _load(self, loading: Loading) -> bool:

@@ -146,10 +146,14 @@ class Driver:
             self.log("warning", f"Error accepting a connection from another node: {reason}")
 
     def serve(self) -> None:
-        """Read each ready link once, and deliver all events. Call this at the start of a batch."""
+        """Read each ready link once, and deliver all events. Call this at the start of a batch.
+
+        The links in ``behind`` are left to ``read_more``, which must follow before the timers run.
+        """
         for fd, events in self._poller.take():
             if (link := self._watched.get(fd)) is not None:
-                self._serve_link(link, events)
+                if link not in self.behind or events & WRITABLE:
+                    self._serve_link(link, events)
                 self._poller.rearm(link.fd)
         if self._events:
             self._deliver_events()

@@ -80,7 +80,7 @@ class Turns:
 
     def _charge(self, fd: int, spent_ns: int) -> None:
         if (connection := self._connections.get(fd)) is not None:
-            self._engine.unblocker.charge(connection.session, spent_ns)
+            self._engine.unblocker.charge(connection.session, self._budget.debt_for_ns(spent_ns))
 
     def _queue_clients(self, arrivals: Iterator[tuple[int, int]]) -> Iterator[tuple[int, int]]:
         """Queue the clients that have input, and yield the events that must not wait."""

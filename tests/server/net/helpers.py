@@ -42,7 +42,7 @@ class Bench:
             self.config,
             Contexts(self.config),
             loop,
-            BatchScheduler(loop, lambda: self.driver.serve()).request,
+            BatchScheduler(loop, self._run_batch).request,
             self._deliver,
             lambda level, text: self.logged.append(text),
             lambda: 0,
@@ -51,6 +51,11 @@ class Bench:
         self.listener.settimeout(10)
         self.port: int = self.listener.getsockname()[1]
         self.peers: list[socket.socket] = []
+
+    def _run_batch(self) -> None:
+        self.driver.serve()
+        while self.driver.read_more():
+            pass
 
     def _deliver(self, event: Event) -> None:
         self.events.append(event)

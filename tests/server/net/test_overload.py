@@ -16,8 +16,11 @@ import pytest
 
 from pyredis.base.interfaces.machine import Connect, Event, Received
 from pyredis.data.keyspace import lazyfree
+from pyredis.modules.search.live_index import LiveIndex
+from pyredis.protocol.resp import encode_command
 from pyredis.server.net.driver import READ_BYTES, READ_MAX_BYTES, Link
 from tests.server.net.rig import HOST, PATIENCE_S, Client, Rig
+from tests.support import to_argv
 
 Start = Callable[..., Rig]
 
@@ -250,6 +253,22 @@ def test_expiry_keeps_up(start: Start, monkeypatch: pytest.MonkeyPatch, command_
         for client in crowd:
             client.receive()
     assert len(rig.engine.ks.dbs[0].data) < next(names) / 5
+
+
+def test_search_indexing_keeps_up(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+    rig = start()
+    for name in ("advance", "refresh_in_turn"):
+        monkeypatch.setattr(LiveIndex, name, taking_1_ms(rig, getattr(LiveIndex, name)))
+    writer = rig.connect()
+    assert writer("FT.CREATE index SCHEMA n NUMERIC") == b"OK"
+    writes = "for n=1,900 do redis.call('HSET',ARGV[1]..n,'n',n)end"
+    for prefix in "abc":
+        writer.sock.sendall(encode_command(to_argv(("EVAL", writes, 0, prefix))))
+        writer.receive()
+    start_ms = rig.clock.monotonic_ms
+    rig.until(lambda: rig.engine.deadline_ms() is None)
+    assert rig.clock.monotonic_ms - start_ms < 1000, "only the last script's keys were left"
+    assert writer("FT.SEARCH index * LIMIT 0 0") == [2700]
 
 
 def test_a_snapshot_gets_a_share_of_each_batch(start: Start) -> None:
