@@ -50,7 +50,7 @@ class Cluster(InProcessGroup):
             client = cluster.client()
             client.set("key", "value")
             cluster.primary_of("key").kill()
-            cluster.settle()  # about eight seconds
+            cluster.settle()  # eight or nine seconds
             assert client.get("key") == b"value"
 
     ``cluster-node-timeout`` is 5 seconds; Redis' own default is 15 seconds. A test of retries
@@ -231,7 +231,7 @@ class Cluster(InProcessGroup):
     def failover(self, primary: GroupNode | str) -> GroupNode:
         """Kill a primary, and wait until it has been replaced. Return the new primary.
 
-        This is ``primary.kill()`` and ``settle()``. By default it takes about eight real seconds.
+        This is ``primary.kill()`` and ``settle()``. By default it takes eight or nine real seconds.
         Clients in other threads and processes meet the whole outage, unless the cluster has a
         ``speed``.
 

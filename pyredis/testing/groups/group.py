@@ -400,7 +400,7 @@ class InProcessGroup(Closing):
     def time(self) -> Time:
         """The clock of all nodes: ``group.time.advance(seconds=35)`` and ``group.time.now()``.
 
-        ``advance`` runs every heartbeat, timeout and election of that time, about 100 times faster
+        ``advance`` runs every heartbeat, timeout and election of that time, 25 to 100 times faster
         than real time. Of a longer duration, only the first minute (or twice the failure timeout)
         and the last seconds are run like that, so that days pass as quickly. ``speed`` does not
         apply, and clients in other threads may miss an outage that lies within the duration.
