@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 TIME_SLICE_NS: Final = 10_000_000
 SHARE_FACTOR: Final = 3
 SHARE_MAX_NS: Final = SHARE_FACTOR * TIME_SLICE_NS
-SHARE_MIN_NS: Final = 250_000
+SHARE_MIN_NS: Final = 500_000
 """The share in a batch without requests. It is long compared with the cost of an empty batch."""
 
 

@@ -107,18 +107,20 @@ def error_text(code: int) -> str:
     return os.strerror(code)
 
 
-def ready_now(readers: Collection[int], writers: Collection[int]) -> tuple[list[int], list[int]]:
-    """Return the readable and the writable sockets without waiting. Any number is allowed. O(n)."""
+def select_ready(
+    readers: Collection[int], writers: Collection[int], timeout_s: float = 0
+) -> tuple[list[int], list[int]]:
+    """Return the readable and the writable sockets, of any number; by default at once. O(n)."""
     if not readers and not writers:
         return [], []
     if sys.platform == "win32":
-        return win32.select(readers, writers, 0)
+        return win32.select(readers, writers, timeout_s)
     # Not ``select``, which fails for descriptors from 1024 on.
     with getattr(selectors, "PollSelector", selectors.DefaultSelector)() as selector:
         for fd in {*readers, *writers}:
             reads = selectors.EVENT_READ if fd in readers else 0
             selector.register(fd, reads | (selectors.EVENT_WRITE if fd in writers else 0))
-        ready = selector.select(0)
+        ready = selector.select(timeout_s)
     return (
         [key.fd for key, events in ready if events & selectors.EVENT_READ],
         [key.fd for key, events in ready if events & selectors.EVENT_WRITE],

@@ -16,8 +16,8 @@ safe: a value passed here has no other references, and values never share contai
 ``pending`` and ``freed`` count values (Redis' "objects"). Small values passed to ``add`` are freed
 immediately and not counted.
 
-Cost: about 0.05 us per element, and 0.2 us per key. Dropping a whole dict is several times faster,
-so a database that holds only strings is dropped in one step once it is small enough.
+Cost: O(1) per element; a share is overrun by at most one chunk. Dropping a whole dict is several
+times faster, so a database that holds only strings is dropped in one step once it is small enough.
 """
 
 from __future__ import annotations

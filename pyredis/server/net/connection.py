@@ -49,7 +49,6 @@ class Connection:
         self.session = session
         self.want_write = False  # the poller is watching for writability
         self.broken = False
-        self._is_full = False  # the socket has refused a part of ``unsent``
         self.unsent: deque[bytes | memoryview] = deque()
         self._handle = io_handle(sock)
         self.read: Callable[[], bytes] = partial(receive, self._handle, READ_BYTES)
@@ -99,14 +98,13 @@ class Connection:
         if self.want_write and not writable:
             return 0
         total = 0
-        self._is_full = False
         try:
             while self.unsent and total < _WRITE_MAX_BYTES:
                 sent = send_pieces(self.sock, list(islice(self.unsent, _PIECES_MAX)))
                 total += sent
                 self._consume(sent)
         except (BlockingIOError, InterruptedError):
-            self._is_full = True
+            pass
         except OSError:
             self.broken = True
         self._count_unsent(-total)
@@ -127,10 +125,9 @@ class Connection:
         self.session.unsent_pieces = len(self.unsent)
 
     @property
-    def can_send_more(self) -> bool:
-        """Whether there is output that another ``flush`` could write now."""
-        has_output = bool(self.unsent or self.session.out)
-        return has_output and not self._is_full and self.session.closing != "now"
+    def has_output(self) -> bool:
+        """Whether ``flush`` has anything to write."""
+        return bool(self.unsent or self.session.out) and self.session.closing != "now"
 
     @property
     def drained(self) -> bool:

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import Callable
 from math import inf
 
-from pyredis.base.system.sockets import ready_now
+from pyredis.base.system.sockets import select_ready
 
 # The bits of an event. An error or a closed connection counts as readable.
 READABLE = 1
@@ -118,7 +118,7 @@ class Poller:
 
     def ready(self) -> Ready:
         """Return the ready descriptors. O(n), because the event loop cannot be queried."""
-        readable, writable = ready_now(self._readers, self._writers)
+        readable, writable = select_ready(self._readers, self._writers)
         found = dict.fromkeys(readable, READABLE)
         for fd in writable:
             found[fd] = found.get(fd, 0) | WRITABLE

@@ -26,7 +26,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.interfaces.machine import Address
-from pyredis.base.system.sockets import keep_alive
+from pyredis.base.system.sockets import keep_alive, select_ready
 from pyredis.config.config import Config
 from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_idle, check_output
@@ -117,19 +117,17 @@ class Server:
         engine = self.engine
         engine.end_batch()
         self._send_all(writable)
-        if self._replicas:
-            if self._send_more_to_replicas():
-                engine.budget.catch_up(self._send_more_to_replicas)
-            self._replicas.clear()
-        if self._turns.held:
-            self._turns.release()
-        if engine.with_output or self._turns.waiting:
-            self._batches.request_after_poll()
         for user, driver in self._drivers:
             if actions := user.take_actions():
                 driver.perform(actions)
             if driver.behind:
                 self._batches.request_after_poll()
+        if self._replicas:
+            self._send_more_to_replicas()
+        if self._turns.held:
+            self._turns.release()
+        if engine.with_output or self._turns.waiting:
+            self._batches.request_after_poll()
         try:
             deadline_ms = engine.deadline_ms()
         except Exception:
@@ -230,7 +228,7 @@ class Server:
                 sent += size
                 writes += 1
                 if connection.unsent or connection.broken or session.closing or session.refill:
-                    self._after_sending(connection)
+                    self._after_sending(connection, size)
             except Exception:
                 engine.jobs.on_failure(session, "sending to a client")
         engine.stats.writes += writes
@@ -240,12 +238,21 @@ class Server:
         if engine.jobs.exit_status is not None:
             self.on_exit(engine.jobs.exit_status)
 
-    def _send_more_to_replicas(self) -> bool:
-        """Send each replica the next piece of its snapshot or stream; False if none takes more."""
-        behind = [each for each in self._replicas if each.can_send_more]
-        for each in behind:
-            self.engine.jobs.run_for_client(each.session, self._send_rest, each)
-        return bool(behind)
+    def _send_more_to_replicas(self) -> None:
+        """Spend a share of the batch on the replicas that have taken only a part of their output.
+
+        Waiting for their sockets counts too, or clients could write faster than a replica reads.
+        """
+        engine = self.engine
+        end_ns = engine.budget.take_share_ns() + engine.clock_ns()
+        while (left_ns := end_ns - engine.clock_ns()) > 0:
+            behind = {each.fd: each for each in self._replicas if each.has_output}
+            _, writable = select_ready((), behind, timeout_s=left_ns / 1e9)
+            if not writable:
+                break
+            for fd in writable:
+                engine.jobs.run_for_client(behind[fd].session, self._send_rest, behind[fd])
+        self._replicas.clear()
 
     def _send_rest(self, connection: Connection) -> None:
         """Send the remaining output of a connection that has become writable."""
@@ -256,9 +263,9 @@ class Server:
             connection.session.sent_bytes += size
             self.engine.stats.output_bytes += size
             self.engine.stats.writes += 1
-            self._after_sending(connection)
+            self._after_sending(connection, size)
 
-    def _after_sending(self, connection: Connection) -> None:
+    def _after_sending(self, connection: Connection, sent_bytes: int) -> None:
         """After a write, watch for writability, fetch more output, or close the connection."""
         session = connection.session
         if connection.broken:
@@ -269,7 +276,7 @@ class Server:
             self._poller.want_write(connection.fd, wanted=connection.want_write)
         if session.refill is not None and connection.drained:
             self.engine.refill(session)  # fetches the next piece of a snapshot, for a replica
-        if session.replica is not None:
+        if session.replica is not None and sent_bytes:  # Nobody waits for one that has stalled.
             self._replicas[connection] = None
         if session.closing == "reply" and connection.drained:
             self._drop(connection)

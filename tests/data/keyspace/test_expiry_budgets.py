@@ -71,7 +71,7 @@ def test_a_slow_cycle_stops_once_it_exceeds_its_share_of_the_period(
     assert info(cycles.client, "stats", "expired_time_cap_reached_count") == 1
 
 
-@pytest.mark.parametrize(("commands_us", "share_us"), [(0, 250), (2000, 6000), (500_000, 30_000)])
+@pytest.mark.parametrize(("commands_us", "share_us"), [(0, 500), (2000, 6000), (500_000, 30_000)])
 def test_a_fast_cycle_gets_a_share_of_its_batch(commands_us: int, share_us: int) -> None:
     cycles = Cycles()
     cycles.add(61)

@@ -11,6 +11,7 @@ import socket
 from collections.abc import Callable
 from itertools import count
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -287,14 +288,19 @@ def test_a_snapshot_gets_a_share_of_each_batch(start: Start) -> None:
     assert 30 <= next(pieces) <= 35
 
 
-def test_a_replica_that_does_not_read_gets_no_share(start: Start) -> None:
+def test_the_server_waits_for_a_replica_that_reads_but_not_for_one_that_has_stalled(
+    start: Start, monkeypatch: pytest.MonkeyPatch
+) -> None:
     rig = start()
     replica, client = rig.connect(), rig.connect()
     replica("REPLCONF capa psync2")
-    for size in (30_000_000, 1, 1, 1):  # With the clock stopped, a share would never end.
+    wait = Mock(return_value=([], []))
+    monkeypatch.setattr("pyredis.server.net.server.select_ready", wait)
+    monkeypatch.setattr(rig.server._poller, "want_write", Mock())  # It never becomes writable.
+    for size in (30_000_000, 1, 1):
         rig.engine.push(replica.session, bytes(size))
-        assert client("PING") == b"PONG"
-    assert replica.session.unsent_bytes
+        assert client("DEBUG SLEEP 0.004") == b"OK"
+    assert [call.kwargs for call in wait.mock_calls] == [{"timeout_s": 0.012}]
 
 
 def open_link(rig: Rig, read_ms: int) -> tuple[socket.socket, Link, list[bytes]]:

@@ -227,14 +227,14 @@ def test_only_the_wanted_readiness_is_reported() -> None:
     with one, two:
         one.send(b"x")
         idle, readable = both = [one.fileno(), two.fileno()]
-        assert sockets.ready_now(both, []) == ([readable], [])
-        assert sockets.ready_now([idle], [readable]) == ([], [readable])
-        assert sockets.ready_now([], [idle]) == ([], [idle])
+        assert sockets.select_ready(both, []) == ([readable], [])
+        assert sockets.select_ready([idle], [readable]) == ([], [readable])
+        assert sockets.select_ready([], [idle]) == ([], [idle])
 
 
 @pytest.mark.unix("poll")
 def test_asking_for_readiness_does_not_wait() -> None:
     # A slow script asks between its instructions, so each wait would hold it up.
     with socket.socket() as idle, patch("selectors.PollSelector.select", return_value=[]) as select:
-        assert sockets.ready_now([idle.fileno()], []) == ([], [])
+        assert sockets.select_ready([idle.fileno()], []) == ([], [])
     select.assert_called_once_with(0)
