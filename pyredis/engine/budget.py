@@ -32,6 +32,9 @@ SHARE_MAX_NS: Final = SHARE_FACTOR * TIME_SLICE_NS
 SHARE_MIN_NS: Final = 500_000
 """The share in a batch without requests. It is long compared with the cost of an empty batch."""
 
+_SLICE_TO_SYNC_RATIO: Final = 30
+_SLICE_MAX_NS: Final = 100_000_000
+
 
 class Budget:
     """The account of one engine's time."""
@@ -41,8 +44,16 @@ class Budget:
         self.start_ns = 0  # when the current batch began
         self.unread_since_ms: int | None = None  # set by the shell while clients await their turn
         self.is_behind = False  # some work has taken a share, in this batch or in the last
+        self.sync_ns = 0  # how long the last batch that left clients unread has waited for the disk
         self.debts_ns: dict[Session, int] = {}
         self._granted_ns = 0  # the sum of the shares since ``settle``
+
+    def slice_ns(self) -> int:
+        """Return for how many nanoseconds a batch may serve its clients."""
+        if self.is_behind:
+            return TIME_SLICE_NS
+        # If each batch ends with a sync, short batches would spend much of their time on that.
+        return min(max(_SLICE_TO_SYNC_RATIO * self.sync_ns, TIME_SLICE_NS), _SLICE_MAX_NS)
 
     def take_share_ns(self) -> int:
         """Return for how many nanoseconds the caller may now do work that is behind."""

@@ -275,8 +275,12 @@ class Engine(Hooks):
             unblocker.preempted += self.budget.settle()
         if unblocker.resumed:
             run(unblocker.resume)
+        is_overloaded = self.budget.unread_since_ms is not None
+        start_ns = self.clock_ns() if is_overloaded else 0
         for job in self.before_reply.callbacks:
             run(job)
+        if is_overloaded:
+            self.budget.sync_ns = self.clock_ns() - start_ns
 
     def cron(self) -> None:
         """Run the periodic tasks. The shell calls this ``hz`` times per second, in a batch."""

@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.server.net.poller import READABLE, WRITABLE, Poller, Ready
 
 if TYPE_CHECKING:
@@ -52,7 +51,7 @@ class Turns:
         clock_ns = engine.clock_ns
         arrivals = iter(ready)
         start_ns = clock_ns()
-        end_ns = start_ns + TIME_SLICE_NS
+        end_ns = start_ns + self._budget.slice_ns()
         for turn in self._waiting_first(arrivals) if self.waiting else arrivals:
             yield turn
             now_ns = clock_ns()

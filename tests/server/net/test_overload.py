@@ -9,6 +9,7 @@ from __future__ import annotations
 import select
 import socket
 from collections.abc import Callable
+from functools import partial
 from itertools import count
 from typing import Any
 from unittest.mock import Mock
@@ -17,6 +18,7 @@ import pytest
 
 from pyredis.base.interfaces.machine import Connect, Event, Received
 from pyredis.data.keyspace import lazyfree
+from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.modules.search.live_index import LiveIndex
 from pyredis.protocol.resp import encode_command
 from pyredis.server.net.driver import READ_BYTES, READ_MAX_BYTES, Link
@@ -66,6 +68,16 @@ def test_a_batch_ends_after_one_time_slice(start_each_transport: Start) -> None:
     rig = start_each_transport()
     assert [client.receive() for client in saturate(rig)] == [b"+OK\r\n"] * 30
     assert rig.engine.stats.cycle_max_ns == 12_000_000
+
+
+@pytest.mark.parametrize(("sync_ms", "clients"), [(0, 3), (1, 8), (50, 26)])
+def test_a_slower_sync_serves_more_clients(start: Start, sync_ms: int, clients: int) -> None:
+    rig = start(hz=1)
+    sync = partial(rig.clock.advance, sync_ms)
+    rig.engine.before_reply.set(BeforeReplyOrder.AOF, sync, wanted=True)
+    crowd = saturate(rig)
+    run_batch(rig)
+    assert served(crowd) == 3 + clients
 
 
 def test_no_client_has_a_second_turn_before_all_have_had_one(start: Start) -> None:
