@@ -1,6 +1,6 @@
 """Hold loads on pyredis and on Redis 8.8, and ask whether each keeps up with what it accepts.
 
-    python -m compat.sustained --seed 7                    all cases, in about nine minutes
+    python -m compat.sustained --seed 7                    all cases, in about eight minutes
     python -m compat.sustained --only expiry full-sync     some cases
     python -m compat.sustained --only expiry --no-redis    pyredis alone
 

@@ -105,7 +105,11 @@ def serve(  # noqa: C901
             start_ns = clock_ns()
             for argv in requests:
                 if is_pipeline and (
-                    (start_ns > end_ns and len(requests) > WHOLE_PIPELINE_MAX)
+                    (
+                        start_ns > end_ns
+                        and len(requests) > WHOLE_PIPELINE_MAX
+                        and not session.from_primary
+                    )
                     or session.closing
                     or session.blocked is not None
                 ):

@@ -287,3 +287,14 @@ def test_rest_of_a_pipeline_gets_no_second_time_slice(client: EngineClient) -> N
     client.engine.feed(client.session, encode_command([b"KEYS", b"*"]) * 50)
     assert client.session.is_preempted
     assert len(client.session.out) == 10
+
+
+def test_a_long_input_of_the_primary_stays_on_the_hot_path(
+    client: EngineClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    client("KEYS", "*")
+    client.session.trusted = client.session.from_primary = True
+    client.engine.clock_ns = iter(range(0, 10**12, 1_000_000)).__next__
+    monkeypatch.delattr("pyredis.engine.general.feed")
+    client.engine.feed(client.session, encode_command([b"KEYS", b"*"]) * 50)
+    assert len(client.session.out) == 50
