@@ -21,7 +21,7 @@ from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.commands.table import command_modules
 from pyredis.config.config import encode
-from pyredis.protocol.hash_slots import cross_slot_sort_options
+from pyredis.protocol.pattern_slots import cross_slot_sort_options
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
 

@@ -20,7 +20,7 @@ from pyredis.cluster.server.admin import slot_number
 from pyredis.commands.args import syntax_error
 from pyredis.commands.data.scanning import ScanOptions, parse_scan
 from pyredis.data.datatypes.registry import type_of
-from pyredis.protocol.hash_slots import slot_of_pattern
+from pyredis.protocol.pattern_slots import slot_of_pattern
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first
 

@@ -14,7 +14,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from pyredis.engine.gates import GateOrder, requests_of
-from pyredis.protocol.hash_slots import cross_slot_sort_options, slot_of
+from pyredis.protocol.hash_slots import slot_of
+from pyredis.protocol.pattern_slots import cross_slot_sort_options
 from pyredis.protocol.specs.keys import named_databases
 
 if TYPE_CHECKING:
