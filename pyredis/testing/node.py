@@ -21,7 +21,6 @@ from pyredis.base.system.sockets import error_text
 from pyredis.config.config import TABLE, Config, ConfigError, encode
 from pyredis.config.file import CommandLine, FatalConfigError
 from pyredis.engine.host import Host
-from pyredis.engine.hotpath import serve
 from pyredis.engine.limits import TOO_MANY_CLIENTS, check_idle, check_output
 from pyredis.node.node import DataNode, Node
 from pyredis.node.shutdown import ShutdownOptions
@@ -430,15 +429,14 @@ class InProcessNode:
         engine.stats.reads += 1
         engine.stats.input_bytes += len(data)
         try:
-            serve(engine, ((session, data),), self._on_failure)
+            engine.feed(session, data)
+        except Exception:
+            engine.jobs.on_failure(session, "serving a client")
         except BaseException:
             # Ctrl-C or a test's timeout: the reply is incomplete, but other clients can continue.
             engine.running = None
             engine.close(session, "now")
             raise
-
-    def _on_failure(self, session: Session) -> None:
-        self.engine.jobs.on_failure(session, "serving a client")
 
     def disconnect(self, channel: Channel) -> None:
         """Handle a client's closing of its connection. Runs inside a batch."""

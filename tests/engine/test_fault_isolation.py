@@ -92,8 +92,8 @@ class World:
             engine.begin_batch()
             if cron_ms:
                 engine.cron()
-            inputs = [(client.session, data) for client, data in requests]
-            serve(engine, inputs, partial(engine.jobs.on_failure, what="feed"))
+            for client, data in requests:
+                engine.jobs.run_for_client(client.session, serve, engine, client.session, data)
             engine.end_batch()
         except InjectedError:
             pass
@@ -323,10 +323,10 @@ def test_write_is_propagated_even_if_its_reply_cannot_be_encoded(
         if event == "call" and frame.f_code.co_name == "put_reply" and not next(left):
             raise MemoryError
 
-    inputs = [(victim.session, encode_command(request_.split()) * count)]
+    data = encode_command(request_.split()) * count
     sys.setprofile(profile)
     try:
-        serve(engine, inputs, partial(engine.jobs.on_failure, what="feed"))
+        engine.jobs.run_for_client(victim.session, serve, engine, victim.session, data)
     finally:
         sys.setprofile(None)
     assert victim.session.closing

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Iterator
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from pyredis.engine import general
-from pyredis.engine.hotpath import reraise, serve
-from pyredis.engine.sessions.session import Session
+from pyredis.engine.hotpath import serve
 from pyredis.protocol.resp import encode_command
 from tests.engine.helpers import Recorder, calls
 from tests.support import EngineClient, new_client
@@ -94,12 +92,9 @@ def test_hot_path_matches_the_general_path(
         for batch in batches:
             first.clock.advance(1000)
             engine.begin_batch()
-            sent = [(clients[number].session, data) for number, data in batch]
-            if is_general:
-                for session, data in sent:
-                    general.feed(engine, session, data)
-            else:
-                serve(engine, sent, reraise)
+            run = general.feed if is_general else serve
+            for number, data in batch:
+                run(engine, clients[number].session, data)
             engine.end_batch()
         ks, db = engine.ks, engine.ks.dbs[0]
         return [
@@ -128,19 +123,12 @@ def test_corrupt_byte_has_the_same_effect_on_all_paths(request_text: str, count:
         assert one.session.has_input == other.session.has_input
 
 
-def test_client_is_read_only_after_the_previous_one_is_served(client: EngineClient) -> None:
-    clients = [client.another() for _ in range(4)]
-
-    def read() -> Iterator[tuple[Session, bytes]]:
-        for number, each in enumerate(clients, 1):
-            client.clock.advance(1000)
-            yield each.session, encode_command([b"INCR", b"a"])
-            assert each.take() == b":%d\r\n" % number
-
-    serve(client.engine, read(), reraise)
-    assert client.engine.table.entries["INCR"].duration_ns == 0, (
-        "read time is not attributed to a command"
-    )
+def test_time_between_inputs_is_not_attributed_to_a_command(client: EngineClient) -> None:
+    for number in range(1, 5):
+        client.clock.advance(1000)
+        serve(client.engine, client.session, encode_command([b"INCR", b"a"]))
+        assert client.take() == b":%d\r\n" % number
+    assert client.engine.table.entries["INCR"].duration_ns == 0
 
 
 @pytest.mark.parametrize("is_trusted", [False, True])
@@ -298,3 +286,11 @@ def test_a_long_input_of_the_primary_stays_on_the_hot_path(
     monkeypatch.delattr("pyredis.engine.general.feed")
     client.engine.feed(client.session, encode_command([b"KEYS", b"*"]) * 50)
     assert len(client.session.out) == 50
+
+
+def test_an_input_and_its_requests_are_counted_together(client: EngineClient) -> None:
+    client("PING")
+    assert b"avg_pipeline_length:1.00" in client("INFO", "stats")
+    pipeline = [b"CONFIG RESETSTAT", b"BLPOP list 0", b"PING", b"PING"]
+    client.raw(b"".join(encode_command(line.split()) for line in pipeline))
+    assert (client.engine.stats.inputs, client.engine.stats.requests) == (1, 2)

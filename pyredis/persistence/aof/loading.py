@@ -321,7 +321,7 @@ class _FileReplay:
         session = self._session
         errors = engine.stats.total_errors
         before = _failures(engine) if errors else {}
-        left = hotpath.serve(engine, [(session, data)], hotpath.reraise, plain_only=True)
+        left = hotpath.serve(engine, session, data, plain_only=True)
         used = len(data) - len(left)
         if session.blocked is not None:
             engine.waiters.release(session)
@@ -464,7 +464,6 @@ def _preserved_statistics(engine: Engine) -> Iterator[None]:
     total_errors = stats.total_errors
     inputs = stats.inputs
     requests = stats.requests
-    cycles_with_input = stats.cycles_with_input
     by_command = {entry: entry.statistics() for entry in engine.table.created()}
     try:
         yield
@@ -473,7 +472,6 @@ def _preserved_statistics(engine: Engine) -> Iterator[None]:
         stats.total_errors = total_errors
         stats.inputs = inputs
         stats.requests = requests
-        stats.cycles_with_input = cycles_with_input
         for entry in engine.table.created():
             if entry in by_command:
                 entry.restore(by_command[entry])

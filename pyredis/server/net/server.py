@@ -22,7 +22,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.interfaces.machine import Address
@@ -77,7 +77,7 @@ class Server:
         self._timer_ms: int | None = None
         self._cron: asyncio.TimerHandle | None = None
         self._is_cron_due = False
-        self._sweep: list[Connection] = []
+        self._sweep: list[Connection] = []  # those that the cron has yet to check in this round
         self._closed = False
         self._log_again_s = 0.0  # when an accept error may be logged again
 
@@ -93,11 +93,9 @@ class Server:
         for _, driver in self._drivers:  # A driver has links to other nodes, such as our primary.
             driver.serve()
         if ready := self._turns.take():
-            # This parses and runs each client's requests. It has the effect of calling ``feed`` of
-            # ``engine/general.py`` for each input, but is faster for the common requests.
-            serve(engine, self._inputs(ready, writable), self._failed)
+            self._serve_clients(ready, writable)
         for _, driver in self._drivers:
-            if driver.behind:
+            if driver.behind:  # One read was not enough for the input of a link.
                 engine.budget.catch_up(driver.read_more)
         if self._is_cron_due:
             self._run_cron()
@@ -138,39 +136,36 @@ class Server:
 
     # Input
 
-    def _inputs(
-        self, ready: Iterable[tuple[int, int]], writable: list[Connection]
-    ) -> Iterator[tuple[Session, bytes]]:
-        """Read the ready clients, and yield (session, data) for each.
+    def _serve_clients(self, ready: Iterable[tuple[int, int]], writable: list[Connection]) -> None:
+        """Read from each ready client in turn, and run its commands.
 
-        The caller runs one client's requests during the ``yield``, before the next client is read.
-        Connections that have become writable are appended to ``writable``, for ``_finish``.
+        ``ready`` has pairs of a descriptor and its events. Connections that have become writable
+        are appended to ``writable``, for ``_finish``. A client is read only when its turn has come,
+        so that a busy script finds the later clients unread, and can answer them.
 
         The event loop reports a reset connection only once. Sending a reply would reveal the reset
         too, so each path that sends none calls ``rearm``, which has it reported again.
         """
-        connections = self.connections
+        engine = self.engine
         reads = received = 0
         for fd, events in ready:
             try:
-                connection = connections[fd]
+                connection = self.connections[fd]
             except KeyError:
                 continue  # closed earlier in this batch
             session = connection.session
+            if events != READABLE:  # It is writable, and perhaps readable too.
+                writable.append(connection)
+                if events == WRITABLE:
+                    continue
             try:
-                if events & WRITABLE:
-                    writable.append(connection)
-                if not events & READABLE:
-                    continue
                 if (session.is_preempted or session.postponed) and self._turns.hold(connection):
-                    continue
+                    continue  # Its earlier requests must run first.
                 try:
                     data = connection.read()
-                except (BlockingIOError, InterruptedError):
-                    self._poller.rearm(fd)  # TLS may have read a part of a record
+                except OSError as error:
+                    self._on_read_error(connection, error)
                     continue
-                except OSError:
-                    data = b""
                 if not data:
                     self._on_eof(connection)
                     continue
@@ -178,16 +173,25 @@ class Server:
                     data = connection.read_more(data)
                 reads += 1
                 received += len(data)
-                yield session, data
+
+                # This parses and runs the requests, and appends their replies to ``session.out``.
+                # It is a faster form of ``feed`` in ``engine/general.py``, which is easier to read.
+                serve(engine, session, data)
+
                 if not session.out:
                     self._poller.rearm(fd)
             except Exception:
-                self._failed(session)
-        self.engine.stats.reads += reads
-        self.engine.stats.input_bytes += received
+                engine.jobs.on_failure(session, "serving a client")
+        if reads:
+            engine.stats.cycles_with_input += 1
+            engine.stats.reads += reads
+            engine.stats.input_bytes += received
 
-    def _failed(self, session: Session) -> None:
-        self.engine.jobs.on_failure(session, "serving a client")
+    def _on_read_error(self, connection: Connection, error: OSError) -> None:
+        if isinstance(error, (BlockingIOError, InterruptedError)):
+            self._poller.rearm(connection.fd)  # TLS may have read a part of a record
+        else:
+            self._on_eof(connection)
 
     def _on_eof(self, connection: Connection) -> None:
         """Handle EOF from a client: close the connection, after sending any queued replies."""
@@ -449,7 +453,7 @@ class Server:
         writable: list[Connection] = []
         own = running.wire.fd if running is not None and running.wire is not None else -1
         others = [(fd, events) for fd, events in self._poller.ready() if fd != own]
-        serve(engine, self._inputs(others, writable), self._failed)
+        self._serve_clients(others, writable)
         engine.run(self.node.flush)  # the interrupted batch's replies are about to be sent
         self._send_all(writable, running)
 

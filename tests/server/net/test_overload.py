@@ -88,6 +88,12 @@ def test_no_client_has_a_second_turn_before_all_have_had_one(start: Start) -> No
     assert served(crowd) == 30
 
 
+def test_a_client_is_read_only_when_its_turn_has_come(start: Start) -> None:
+    sockets = [client.session.wire.sock for client in saturate(start())]
+    unread, _, _ = select.select(sockets, [], [], 0)
+    assert len(unread) == 27
+
+
 def test_long_pipelines_resume_for_one_time_slice_together(start: Start) -> None:
     rig = start()
     crowd = [rig.connect() for _ in range(20)]
