@@ -15,6 +15,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model.slots import of, slot_of
+from pyredis.data.keyspace.indexes import all_keys
 from pyredis.data.structures.index import KeyIndex
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ class SlotIndex(KeyIndex):
     def __init__(self, db: Database) -> None:
         """Take over the plain index, keeping each key's position so that no SCAN misses one."""
         super().__init__()
-        index = db.indexed()
+        index = all_keys(db)
         self.order = index.order
         self.stale = index.stale
         self.sweep_position = index.sweep_position
@@ -53,15 +54,15 @@ class SlotIndex(KeyIndex):
 
 def slots_of(db: Database) -> int:
     """Return the bitmap of the slots that have keys. O(n) without the slot index."""
-    if isinstance(db.key_index, SlotIndex):
-        return of(db.key_index.by_slot)
+    if isinstance(db.indexes.keys, SlotIndex):
+        return of(db.indexes.keys.by_slot)
     return of({slot_of(key) for key in db.data})
 
 
 def within(db: Database, slots: int) -> list[bytes]:
     """Return all keys in ``slots``. O(n) without the slot index."""
-    if isinstance(db.key_index, SlotIndex):
-        by_slot = db.key_index.by_slot
+    if isinstance(db.indexes.keys, SlotIndex):
+        by_slot = db.indexes.keys.by_slot
         return [key for slot in by_slot if slots >> slot & 1 for key in by_slot[slot]]
     return [key for key in db.data if slots >> slot_of(key) & 1]
 
@@ -89,6 +90,6 @@ def some(db: Database, slot: int, limit: int) -> list[bytes]:
 
 
 def _index(db: Database) -> SlotIndex:
-    if not isinstance(db.key_index, SlotIndex):
-        db.key_index = SlotIndex(db)
-    return db.key_index
+    if not isinstance(db.indexes.keys, SlotIndex):
+        db.indexes.keys = SlotIndex(db)
+    return db.indexes.keys

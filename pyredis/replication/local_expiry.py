@@ -30,6 +30,7 @@ class LocalExpiry:
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self._queues: dict[int, Deadlines[bytes]] = {}
+        engine.ks.expire_locally = self._track
         engine.on_data_replaced.append(self.clear)
         engine.cron_jobs.append(self._expire_cycle)
 
@@ -41,7 +42,7 @@ class LocalExpiry:
         """Start or stop tracking TTLs, after a change of role or of ``replica-read-only``."""
         engine = self._engine
         writable = engine.role == "replica" and not engine.config.replica_read_only
-        engine.ks.on_expiry = self._track if writable else None
+        engine.ks.is_writable_replica = writable
         if engine.role == "master":
             self.clear()  # a primary expires all keys itself
 

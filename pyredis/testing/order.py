@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final
 from xxhash import xxh3_64_intdigest
 
 from pyredis.commands.data.scanning import parse_scan
+from pyredis.data.keyspace.indexes import all_keys
 from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.sets import INTSET
 from pyredis.testing import current
@@ -126,8 +127,8 @@ class Order:
         return list(self._pairs(hgetall, ctx, key).values())
 
     def _scan(self, handler: Handler, ctx: Context, *args: bytes) -> Any:
-        if ctx.db.key_index is None:  # no cursor points into it yet, so the pages can be mixed
-            ctx.db.indexed().order.sort(key=self._rank)
+        if ctx.db.indexes.keys is None:  # no cursor points into it yet, so the pages can be mixed
+            all_keys(ctx.db).order.sort(key=self._rank)
         cursor, page = handler(ctx, *args)
         return [cursor, sorted(page, key=self._rank)]
 

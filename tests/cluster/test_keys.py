@@ -6,6 +6,7 @@ from random import Random
 
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server import keys
+from pyredis.data.keyspace.indexes import all_keys
 from pyredis.data.keyspace.keyspace import Keyspace
 
 
@@ -15,7 +16,7 @@ def test_the_slot_index_matches_the_keyspace() -> None:
     names = [b"{%d}%d" % (n % 7, n) for n in range(300)]
     for name in names[::2]:
         db.put(name, b"x")
-    db.indexed().scan(0, 10)  # there is an index already when slots are asked for
+    all_keys(db).scan(0, 10)  # there is an index already when slots are asked for
     for name in names[:60:2]:
         db.remove(name)
     for _ in range(3000):
@@ -24,16 +25,16 @@ def test_the_slot_index_matches_the_keyspace() -> None:
             db.remove(name)
         elif name not in db.data:
             db.put(name, b"x")
-        db.indexed().sample(rng)
-        db.indexed().compact(2)
+        all_keys(db).sample(rng)
+        all_keys(db).compact(2)
         slot = slot_of(name)
         assert keys.count(db, slot) == sum(slot_of(key) == slot for key in db.data)
-    assert db.data.keys() == set(db.indexed().scan(0, 10_000)[1])
+    assert db.data.keys() == set(all_keys(db).scan(0, 10_000)[1])
     assert keys.slots_of(db) == sum({1 << slot_of(key) for key in db.data})
     assert {slot_of(key) for key in keys.some(db, slot, 5)} <= {slot}
     wanted = 1 << slot | 1 << slot_of(names[0])
     in_index = keys.within(db, wanted)
-    db.key_index = None
+    db.indexes.keys = None
     assert sorted(in_index) == sorted(keys.within(db, wanted))
     assert set(in_index) == {key for key in db.data if wanted >> slot_of(key) & 1}
     assert keys.count(db, slot) > 0  # there is an index again

@@ -6,6 +6,7 @@ from itertools import pairwise
 
 import pytest
 
+from pyredis.data.keyspace.indexes import all_keys, expiring_keys
 from pyredis.data.keyspace.lazyfree import LazyFree
 from tests.support import DifferentialClient, EngineClient
 from tests.support.clocks import TickingClock
@@ -55,7 +56,7 @@ def test_flush_async_also_frees_ttls_and_indexes_in_steps(
     lazyfree, db = large(client, monkeypatch), client.engine.ks.dbs[0]
     for key in db.data:
         db.set_expiry(key, client.engine.now_ms + 1000)
-    tables = [db.expires, db.access.records, db.indexed().order, db.expiring().order]
+    tables = [db.expires, db.access.records, all_keys(db).order, expiring_keys(db).order]
     client.engine.feed(client.session, b"FLUSHALL ASYNC\r\n")
     sizes = [sum(map(len, tables))]
     while lazyfree.step():

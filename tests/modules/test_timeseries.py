@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.data.keyspace.digest import data_digest
+from pyredis.data.keyspace.observers import value_index_of
 from pyredis.modules.timeseries import samples
 from pyredis.modules.timeseries.labels import parse_filter
 from pyredis.testing import Cluster
@@ -315,7 +316,7 @@ def test_in_a_cluster_rules_need_one_slot_and_queries_cover_one_node() -> None:
 
 def test_labels_cannot_escape_the_memory_limit(client: EngineClient) -> None:
     run(client, "CONFIG SET maxmemory 1gb; SET s text; MSET d text")
-    index: Any = client.engine.ks.dbs[0].value_index
+    index: Any = value_index_of(client.engine.ks.dbs[0])
     assert index.search(parse_filter([b"room=a"])) == []
 
 

@@ -26,12 +26,11 @@ from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace import observers
 from pyredis.data.keyspace.access import AccessTable
+from pyredis.data.keyspace.indexes import Indexes, all_keys
 from pyredis.data.keyspace.packing import IMMUTABLE_CLASSES, Packer
-from pyredis.data.keyspace.shuffled import ShuffledIndex
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures.deadlines import Deadlines
 from pyredis.data.structures.hashes import Hash
-from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.strings import STRING_TYPES, RawInteger
 from pyredis.protocol.resp import Error
 
@@ -46,7 +45,6 @@ T = TypeVar("T")
 WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
 _RANDOM_KEY_TRIES: Final = 100
-_SHRINK_RATIO: Final = 8  # the tables are rebuilt when fewer than 1/8 of their keys are left
 _NOT_SWAPPED: Final = ("ks", "index", "observer", "watched", "waiting")  # by SWAPDB
 
 
@@ -62,16 +60,13 @@ class Database:
         "account",
         "data",
         "expires",
-        "expires_index",
         "field_deadlines",
         "index",
-        "key_index",
+        "indexes",
         "ks",
         "observer",
         "packer",
-        "peak_keys",
         "ttl_mean_ms",
-        "value_index",
         "waiting",
         "watched",
     )  # fmt: skip
@@ -79,26 +74,25 @@ class Database:
     def __init__(self, ks: Keyspace, index: int) -> None:
         self.ks = ks
         self.index = index
+        self._reset_contents()
+
+        # Who must hear of changes
         self.watched: dict[bytes, set[Any]] = {}  # the sessions that WATCH each key
         self.waiting: dict[bytes, dict[Any, None]] = {}  # the sessions blocked on each key
+        self.observer: observers.Observer | None = None  # updates what is derived from the values
         self.account: observers.Account | None = None  # the memory in use, only under maxmemory
-        # The observer hears of each change, and updates derived state such as ``account``.
-        self.observer: observers.Observer | None = None
-        self._reset_contents()
 
     def _reset_contents(self) -> None:
         self.data: dict[bytes, Value] = {}
-        self.expires: dict[bytes, int] = {}  # Unix time in ms, for the keys that have a TTL
-        self.access = AccessTable(self.ks)
+        self.access = AccessTable(self.ks)  # for LRU and LFU
+        self.indexes = Indexes()  # for cursors and random keys
         self.packer = Packer()
+
+        # Expiry
+        self.expires: dict[bytes, int] = {}  # Unix time in ms, for the keys that have a TTL
+        self.ttl_mean_ms = 0.0  # the expire cycle's estimate of the mean TTL, for INFO
         # For each hash with field TTLs, a time before which none of its fields expires.
         self.field_deadlines: Deadlines[bytes] = Deadlines()
-        # Each index is None until something needs it.
-        self.key_index: KeyIndex | None = None  # for SCAN, RANDOMKEY and eviction
-        self.expires_index: ShuffledIndex | None = None  # for active expiry and eviction
-        self.value_index: observers.ValueIndex | None = None  # finds keys by their values
-        self.ttl_mean_ms = 0.0  # the expire cycle's estimate of the mean TTL, for INFO
-        self.peak_keys = 0  # the most keys since the tables were built
 
     # Lookups and lazy expiry
 
@@ -172,9 +166,7 @@ class Database:
         """Look up a key for writing, like Redis' ``lookupKeyWrite``; None if missing or expired."""
         value = self.peek(key)
         if value is None:
-            # Only a replica that accepts writes from clients has the callback ``on_expiry``.
-            is_writable_replica = self.ks.on_expiry is not None
-            if is_writable_replica and key in self.data:
+            if self.ks.is_writable_replica and key in self.data:
                 self.delete_expired(key)  # on a replica, ``peek`` has only hidden the expired key
             return None
         self.access.touch_for_write(key)
@@ -191,23 +183,22 @@ class Database:
     def set_expiry(self, key: bytes, when_ms: int) -> None:
         """Give an existing key an absolute expiry time in Unix ms."""
         if key not in self.expires:
-            if self.expires_index is not None:
-                self.expires_index.add(key)
+            if self.indexes.expiring is not None:
+                self.indexes.expiring.add(key)
             if self.observer is not None:
                 self.observer.expiry_added()
         self.expires[key] = when_ms
-        if self.ks.on_expiry is not None and not self.ks.ignore_expiry:
-            # A client of a writable replica has set this TTL, so the primary will send no DEL.
-            # The callback has the replica delete this key by itself when the time comes.
-            self.ks.on_expiry(self, key, when_ms)
+        if self.ks.is_writable_replica and not self.ks.ignore_expiry:
+            # The primary does not know of this TTL, so it will send no DEL.
+            self.ks.expire_locally(self, key, when_ms)
 
     def persist(self, key: bytes) -> bool:
         """Remove a key's TTL, and return whether it had one."""
         if key not in self.expires:
             return False
         del self.expires[key]
-        if self.expires_index is not None:
-            self.expires_index.discard(key)
+        if self.indexes.expiring is not None:
+            self.indexes.expiring.discard(key)
         if self.observer is not None:
             self.observer.expiry_removed()
         return True
@@ -262,15 +253,18 @@ class Database:
             self.observer.replaced(key, old, value)
         if type(value) in PACKABLE_CLASSES:
             self.packer.add(self, key)
-        if self.value_index is not None:
-            self.value_index.add(key, value)
         self.data[key] = value
         if old is None:
-            self.access.records[key] = self.access.new_record()
-            if self.key_index is not None:
-                self.key_index.add(key)
-            self.signal(key)  # wakes the clients that are blocked on this key
-            self.notify(key, "new")  # a keyspace event, for subscribers
+            self._register_new_key(key)
+
+    def _register_new_key(self, key: bytes) -> None:
+        """Make a key known to eviction, to SCAN, to blocked clients and to subscribers."""
+        self.access.records[key] = self.access.new_record()
+        if self.indexes.keys is not None:
+            self.indexes.keys.add(key)
+        self.signal(key)
+        if self.ks.observed:
+            self.notify(key, "new")
 
     def remove(self, key: bytes) -> Value | None:
         """Delete a key with its TTL, and return its value, or None if it was missing.
@@ -284,8 +278,8 @@ class Database:
         del self.access.records[key]
         self.persist(key)
         self._forget_value(key, value)
-        if self.key_index is not None:
-            self.key_index.discard(key)
+        if self.indexes.keys is not None:
+            self.indexes.keys.discard(key)
         if self.observer is not None:
             self.observer.removed(key, value)
         return value
@@ -295,8 +289,6 @@ class Database:
         if type(old) not in STRING_TYPES:  # the tables below never list a string
             self.packer.discard(key)
             self.field_deadlines.discard(key)
-            if self.value_index is not None:
-                self.value_index.discard(key)
         self.signal(key)  # for example, a client blocked in XREADGROUP must get an error
 
     # Reports of changes
@@ -393,21 +385,9 @@ class Database:
 
     # Iteration and sampling
 
-    def indexed(self) -> KeyIndex:
-        """Return the index of all keys, building it in O(n) on first use."""
-        if self.key_index is None:
-            self.key_index = KeyIndex(self.data)
-        return self.key_index
-
-    def expiring(self) -> ShuffledIndex:
-        """Return the index of the keys with a TTL, building it in O(n) on first use."""
-        if self.expires_index is None:
-            self.expires_index = ShuffledIndex(self.expires)
-        return self.expires_index
-
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
-        return self.indexed().scan(cursor, count)
+        return all_keys(self).scan(cursor, count)
 
     def random_key(self, rng: Rng) -> bytes | None:
         """Return a uniformly random key, or None if there is none. The first use costs O(n).
@@ -417,7 +397,7 @@ class Database:
         """
         tries_left = _RANDOM_KEY_TRIES
         while True:
-            key = self.indexed().sample(rng)
+            key = all_keys(self).sample(rng)
             if key is None or self.peek(key) is not None:
                 return key
             if key in self.data and len(self.expires) == len(self.data):
@@ -433,25 +413,9 @@ class Database:
 
     # The database as a whole
 
-    def compact(self, steps: int) -> None:
-        """Release the memory that deleted keys have left in the indexes and tables.
-
-        Each index is examined at ``steps`` positions. The cron calls this method.
-        """
-        if self.key_index is not None:
-            self.key_index.compact(steps)
-        if self.expires_index is not None:
-            self.expires_index.compact(steps)
-        if len(self.data) > self.peak_keys:
-            self.peak_keys = len(self.data)
-        elif len(self.data) * _SHRINK_RATIO < self.peak_keys:
-            self.peak_keys = len(self.data)
-            for table in (self.data, self.expires, self.access.records):
-                _shrink(table)
-
     def tables(self) -> list[object]:
         """Return what grows with the number of keys, besides ``data``. A flush frees it lazily."""
-        indexes = [self.key_index, self.expires_index, self.field_deadlines]
+        indexes = [self.indexes.keys, self.indexes.expiring, self.field_deadlines]
         return [self.expires, self.access.records, *indexes]
 
     def clear(self) -> tuple[dict[bytes, Value], dict[bytes, int]]:
@@ -505,8 +469,8 @@ class Database:
                 mine, theirs = getattr(self, name), getattr(other, name)
                 setattr(self, name, theirs)
                 setattr(other, name, mine)
+        observers.report_swapped(self, other)
         for db in (self, other):
-            observers.report_swapped(db)
             for key in db.waiting:
                 db.signal(key)
 
@@ -514,10 +478,10 @@ class Database:
         """Assert the invariants that every method keeps."""
         assert self.expires.keys() <= self.data.keys()
         assert self.access.records.keys() == self.data.keys()
-        if self.key_index is not None:
-            self.key_index._check(self.data.keys())
-        if self.expires_index is not None:
-            self.expires_index._check(self.expires.keys())
+        if self.indexes.keys is not None:
+            self.indexes.keys._check(self.data.keys())
+        if self.indexes.expiring is not None:
+            self.indexes.expiring._check(self.expires.keys())
         self.field_deadlines._check()
         assert self.field_deadlines.when.keys() <= self.data.keys()
         for key, value in self.data.items():
@@ -527,13 +491,6 @@ class Database:
                 next_ms = value.deadlines.next_ms()
                 assert next_ms is not None
                 assert self.field_deadlines.when[key] <= next_ms, "field TTLs are not scheduled"
-
-
-def _shrink(table: dict[bytes, Any]) -> None:
-    """Rebuild a dict at the size that it needs, since deletions never make a dict smaller. O(n)."""
-    entries = list(table.items())
-    table.clear()
-    table.update(entries)
 
 
 def _as_bytes(value: Value | None) -> bytes | bytearray | None:

@@ -43,6 +43,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.keyspace import field_expiry
+from pyredis.data.keyspace.indexes import expiring_keys
 from pyredis.data.keyspace.keyspace import NO_LIMIT
 
 if TYPE_CHECKING:
@@ -150,7 +151,7 @@ class ActiveExpire:
         """Check the next page of a database's keys; return (keys deleted, keys checked)."""
         deleted = 0
         ttls_ms = []  # of the keys that stay
-        for key in db.expiring().next_page(page_keys):
+        for key in expiring_keys(db).next_page(page_keys):
             if db.is_expired(key):
                 db.delete_expired(key)
                 self.close_unit()

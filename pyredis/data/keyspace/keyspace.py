@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Final
 
+from pyredis.data.keyspace import indexes
 from pyredis.data.keyspace.database import Database, Value
 from pyredis.data.keyspace.unit import Argv, FeedKind, Unit
 
@@ -29,6 +30,7 @@ class Keyspace:
         "broadcast",
         "dbs",
         "dirty",
+        "expire_locally",
         "expired",
         "expired_fields",
         "free",
@@ -40,6 +42,7 @@ class Keyspace:
         "ignored",
         "is_packing_due",
         "is_raft_leader",
+        "is_writable_replica",
         "lazy_expire_unlink",
         "lfu_clock",
         "lfu_decay_time",
@@ -52,7 +55,6 @@ class Keyspace:
         "no_touch",
         "now_ms",
         "observed",
-        "on_expiry",
         "ready",
         "replays_exactly",
         "rng",
@@ -86,8 +88,9 @@ class Keyspace:
         self.ignore_expiry = False  # True while the primary's stream or the AOF is run
         self.shows_expired = False  # DEBUG SET-ALLOW-ACCESS-EXPIRED
         self.lazy_expire_unlink = False  # the directive lazyfree-lazy-expire
-        # Set only on a writable replica, and called for each TTL that one of its clients sets.
-        self.on_expiry: Callable[[Database, bytes, int], None] | None = None
+        self.is_writable_replica = False
+        # Has a writable replica delete a key by itself, at a Unix time in ms.
+        self.expire_locally: Callable[[Database, bytes, int], None] = lambda db, key, when_ms: None
 
         # Raft
         self.is_raft_leader = False
@@ -177,9 +180,9 @@ class Keyspace:
         self.work_pending = True
 
     def compact(self, steps: int) -> None:
-        """Release the memory that deleted keys have left behind; see ``Database.compact``."""
+        """Release the memory that deleted keys have left behind; see ``indexes.compact``."""
         for db in self.dbs:
-            db.compact(steps)
+            indexes.compact(db, steps)
 
     def pack_queues(self) -> None:
         """Pack the small collections in all full queues. No handler may hold a value."""

@@ -1,12 +1,12 @@
 """The one hook through which a database reports each change of a key.
 
-Two parts of a server keep state that is derived from the values: the memory *account* under
-``maxmemory``, and the *indexer* of search. A database has a single ``observer`` for both, so a
-write on a server that has neither pays for one comparison with None:
+Three parts of a server keep state that is derived from the values: the memory *account* under
+``maxmemory``, the *indexer* of search, and the *value index* that finds time series by label. A
+database has a single ``observer`` for all, so a write without them pays for one comparison:
 
-    neither             None
+    none of them        None
     only an account     that account
-    an indexer          a ``Relay``, which also informs the account, if there is one
+    otherwise           a ``Relay``, which informs those that exist
 
 A command may change a value several times, also after it has reported the change. So an observer
 only notes the key, and adds itself to ``Keyspace.unmeasured``. After the command, the engine calls
@@ -85,16 +85,19 @@ class ValueIndex(Protocol):
 
 
 class Relay(Observer):
-    """The observer of a database that has an indexer."""
+    """The observer of a database that has an indexer or a value index."""
 
-    def __init__(self, db: Database, indexer: Indexer) -> None:
+    def __init__(self, db: Database, indexer: Indexer | None, values: ValueIndex | None) -> None:
         self._ks = db.ks
         self._account = db.account
         self.indexer = indexer
+        self.values = values
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         if self._account is not None:
             self._account.replaced(key, old, new)
+        if self.values is not None:
+            self.values.add(key, new)
         self._index_later(key)
 
     def changed(self, key: bytes, event: str = "") -> None:
@@ -111,48 +114,67 @@ class Relay(Observer):
             self._account.expiry_removed()
 
     def removed(self, key: bytes, old: Value) -> None:
+        if self.values is not None:
+            self.values.discard(key)
         if self._account is None:
             self._index_later(key)
             return
         self._account.removed(key, old)
         # Eviction must see at once how much memory it has freed.
-        if not self.indexer.remove_now(key):
+        if self.indexer is not None and not self.indexer.remove_now(key):
             self._index_later(key)
 
     def measure_changed(self) -> None:
+        assert self.indexer is not None
         self.indexer.apply_changes()
 
     def _index_later(self, key: bytes, *, is_ttl_only: bool = False) -> None:
-        if self.indexer.note_change(key, is_ttl_only=is_ttl_only):
+        if self.indexer is not None and self.indexer.note_change(key, is_ttl_only=is_ttl_only):
             self._ks.unmeasured.add(self)
             self._ks.work_pending = True
 
 
 def set_account(db: Database, account: Account | None) -> None:
-    """Have a database report its changes to this account, or to none. Its indexer stays."""
+    """Have a database report its changes to this account, or to none."""
     db.account = account
-    set_indexer(db, _indexer_of(db))
+    _set_observer(db, _indexer_of(db), value_index_of(db))
 
 
 def set_indexer(db: Database, indexer: Indexer | None) -> None:
-    """Have a database report its changes to this indexer, or to none. Its account stays."""
-    db.observer = db.account if indexer is None else Relay(db, indexer)
+    """Have a database report its changes to this indexer, or to none."""
+    _set_observer(db, indexer, value_index_of(db))
+
+
+def set_value_index(db: Database, values: ValueIndex | None) -> None:
+    """Have a database report its changes to this value index, or to none."""
+    _set_observer(db, _indexer_of(db), values)
+
+
+def _set_observer(db: Database, indexer: Indexer | None, values: ValueIndex | None) -> None:
+    db.observer = db.account if indexer is None and values is None else Relay(db, indexer, values)
 
 
 def report_cleared(db: Database) -> None:
-    """Tell the account and the indexer that a database has been emptied."""
+    """Tell the account and the indexer that a database is empty, and drop its value index."""
     if db.account is not None:
         db.account.begin(db)
+    if value_index_of(db) is not None:
+        set_value_index(db, None)
     if (indexer := _indexer_of(db)) is not None:
         indexer.database_cleared()
 
 
-def report_swapped(db: Database) -> None:
-    """Update the observer after SWAPDB: an account moves with the keys, but an indexer stays."""
-    indexer = _indexer_of(db)
-    set_indexer(db, indexer)
-    if indexer is not None:
-        indexer.database_swapped()
+def report_swapped(first: Database, second: Database) -> None:
+    """Update the observers after SWAPDB. Only the indexers do not move with the keys."""
+    for db, values in ((first, value_index_of(second)), (second, value_index_of(first))):
+        set_value_index(db, values)
+        if (indexer := _indexer_of(db)) is not None:
+            indexer.database_swapped()
+
+
+def value_index_of(db: Database) -> ValueIndex | None:
+    """Return the value index of a database, or None if it has none."""
+    return db.observer.values if isinstance(db.observer, Relay) else None
 
 
 def _indexer_of(db: Database) -> Indexer | None:

@@ -26,6 +26,8 @@ from __future__ import annotations
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.data.keyspace.indexes import all_keys, expiring_keys
+
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
     from pyredis.data.keyspace.keyspace import Keyspace
@@ -87,7 +89,7 @@ class Sampler:
         return db, key
 
     def _draw(self, db: Database, count: int) -> list[bytes]:
-        index = db.expiring() if self._is_volatile else db.indexed()
+        index = expiring_keys(db) if self._is_volatile else all_keys(db)
         return index.draw(self._ks.rng, count)
 
     def _eligible_keys(self, db: Database) -> dict[bytes, Any]:

@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Final, NamedTuple
 
 from pyredis.data.keyspace.database import Database
+from pyredis.data.keyspace.observers import set_value_index, value_index_of
 from pyredis.modules.timeseries.series import LABELS_MAX, Series, tsdb_error
 
 _ABSENT: Final = b""  # no label has this value
@@ -98,7 +99,8 @@ class LabelIndex:
 
 def find(db: Database, matchers: Sequence[Matcher]) -> list[bytes]:
     """Return the sorted keys of the visible series that match. The first use costs O(keys)."""
-    index = db.value_index
+    index = value_index_of(db)
     if not isinstance(index, LabelIndex):
-        index = db.value_index = LabelIndex(db.data)
+        index = LabelIndex(db.data)
+        set_value_index(db, index)
     return sorted(key for key in index.search(matchers) if not db.is_expired(key))

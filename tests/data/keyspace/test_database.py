@@ -11,6 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import Database
+from pyredis.data.keyspace.indexes import expiring_keys
 from pyredis.data.keyspace.keyspace import Keyspace
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.streams import Stream
@@ -110,7 +111,7 @@ class KeyspaceMachine(RuleBasedStateMachine):
     @rule(number=numbers)
     def sample_expiring(self, number: int) -> None:
         db = self.ks.dbs[number]
-        key = db.expiring().sample(self.ks.rng)
+        key = expiring_keys(db).sample(self.ks.rng)
         assert key in db.expires if db.expires else key is None
 
     @rule(number=numbers)

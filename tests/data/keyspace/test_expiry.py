@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from pyredis.data.keyspace.expiry import PAGE_KEYS, ActiveExpire
+from pyredis.data.keyspace.indexes import expiring_keys
 from pyredis.data.keyspace.shuffled import ShuffledIndex
 from tests.support import EngineClient
 from tests.support.clocks import TickingClock
@@ -123,7 +124,7 @@ def test_higher_effort_makes_pages_larger(client: EngineClient) -> None:
     ks = client.engine.ks
     cycle = ActiveExpire(ks, TickingClock(1), client.engine.close_unit)
     cycle.run(10, 10)
-    assert ks.dbs[0].expiring().unvisited == 200 - 65
+    assert expiring_keys(ks.dbs[0]).unvisited == 200 - 65
 
 
 def test_stale_percentage_is_tracked(client: EngineClient) -> None:

@@ -15,6 +15,7 @@ from types import CodeType, FunctionType, ModuleType
 import pytest
 
 from pyredis.data.datatypes.registry import BY_CLASS
+from pyredis.data.keyspace.indexes import expiring_keys
 from pyredis.protocol.specs.families import FAMILIES
 from tests.soak.maxmemory import KEYSPACE_QUERIES, SCRIPTS, requests
 from tests.support import EngineClient, ReplyError, new_client
@@ -54,7 +55,7 @@ def limited_client(**settings: str) -> EngineClient:
     client = new_client(maxmemory="1gb", **settings)
     for query in KEYSPACE_QUERIES:
         client(*query)
-    client.engine.ks.dbs[0].expiring()
+    expiring_keys(client.engine.ks.dbs[0])
     return client
 
 
