@@ -153,3 +153,12 @@ def test_an_ordinary_request_takes_the_shortcut(client: EngineClient) -> None:
         client("SET", "greeting", "hello")
     handler_steps = tour[5:8]  # steps 6 to 8, from ``set_`` to ``Database.changed``
     assert called == [shortcut, *handler_steps]
+
+
+def test_no_request_takes_the_shortcut_while_a_monitor_is_connected(client: EngineClient) -> None:
+    called: list[str] = []
+    client.another()("MONITOR")
+    with calls.tracing(["pyredis/engine/general.py::call"], called.append):
+        for _ in range(100):
+            client("SET", "greeting", "hello")
+    assert len(called) == 100
