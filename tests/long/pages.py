@@ -21,13 +21,27 @@ README_ROWS = {
     "tcl-cluster": "Redis 7.0's Tcl tests of the cluster",
     "differential": "random commands without an unexplained difference from Redis",
     "lifetimes": "workloads whose keys expire and are evicted as in Redis",
-    "simulator": "simulated scenarios with the outcome and the failover steps of Redis",
-    "test-failovers": "programs that a failover always breaks or spares, on Redis and in a test",
+    "simulator": "scenarios in which the lab predicts what real Redis does",
+    "test-failovers": "failover tests with the same result under `pyredis.testing` as on Redis",
     "dropin": "other projects' tests, with pyredis in place of fakeredis",
 }
 _SHARE = re.compile(r"(\d[\d,]*) of (?:the )?(\d[\d,]*)")
 OWN_PAGES = {"lost-writes": "docs/failover.md"}
 """The jobs whose figures are on another page than the evidence."""
+
+REPETITIONS = {
+    ("test-failovers", "8338ff6f"): (
+        "Programs that hold a lock during a Sentinel switch failed more often than on Redis. "
+        "These six cases were then added to the expected failures."
+    ),
+    ("mocks", "c576f6c3"): "On a busy machine, 1 of 1,470 results differed from that of Redis.",
+    ("causes", "c576f6c3"): "On a busy machine, it exceeded its time limit of 60 minutes.",
+    ("switching", "86072968"): "The source of one suite could not be downloaded.",
+}
+"""What went wrong in the first run, for each job and commit that passed only when repeated.
+
+An entry is shown only while the job's current result is from that commit.
+"""
 
 
 def render_pages(
@@ -38,7 +52,8 @@ def render_pages(
     tables = [group_section(group, records) for group in groups]
     parts = [
         ("README.md", "results", readme_table(jobs, records)),
-        ("docs/evidence.md", "jobs", "\n\n".join([totals(jobs, records), *tables])),
+        ("docs/evidence.md", "jobs", "\n\n".join([f"{totals(jobs, records)}.", *tables])),
+        ("docs/evidence.md", "repetitions", repetition_table(records)),
         ("docs/evidence.md", "figures", "\n\n".join(job_sections(jobs, records))),
         ("docs/evidence.md", "expected failures", expected_failures()),
     ]
@@ -63,10 +78,8 @@ def with_part(page: str, name: str, content: str) -> str:
 def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
     """Return one figure for each of the main jobs, and the totals of all checks."""
     rows = [[title, _at_a_glance(records.get(name))] for name, title in README_ROWS.items()]
-    repeated = [job.name for job in jobs if job.name in records and records[job.name].retries]
-    links = ", ".join(f"[{name}](docs/evidence.md#{name})" for name in repeated)
-    retries = f"Runs within which tests needed second attempts: {links or 'none'}."
-    return f"{_table(['what is checked', 'result'], rows)}\n\n{totals(jobs, records)} {retries}"
+    table = _table(["what is checked", "result"], rows)
+    return f"{table}\n\n{totals(jobs, records)}; see [the full results](docs/evidence.md)."
 
 
 def _at_a_glance(record: Record | None) -> str:
@@ -84,18 +97,34 @@ def _at_a_glance(record: Record | None) -> str:
 
 
 def totals(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
-    """Return how many checks have passed, and on how many commits."""
-    checks = [job for job in jobs if job.is_check]
-    runs = [records[job.name] for job in checks if job.name in records]
-    passed = sum(run.result is Result.PASSED for run in runs)
-    text = (
-        f"Of the {len(checks)} long checks, {passed} passed, "
-        f"{len(runs) - passed} did not pass, and {len(checks) - len(runs)} have no recorded run."
-    )
-    commits = {run.tree.commit for run in runs}
-    if len(commits) > 1:
-        text += f" The runs are of {len(commits)} different commits."
+    """Return a sentence, without its period, on how many jobs passed and what the others did."""
+    checks = [job.name for job in jobs if job.is_check]
+    runs = {name: records[name] for name in checks if name in records}
+    passed = [name for name, run in runs.items() if run.result is Result.PASSED]
+    text = f"Of the project's {len(checks)} long-running test jobs, {len(passed)} passed"
+    if repeated := sum(bool(_first_attempt(name, runs[name])) for name in passed):
+        text += f" ({repeated} of them only when repeated)"
+    if failed := len(runs) - len(passed):
+        text += f" and **{failed} failed**"
+    if missing := len(checks) - len(runs):
+        text += f", while {missing} did not run"
     return text
+
+
+def repetition_table(records: Mapping[str, Record]) -> str:
+    """Return a row for each current result that has needed more than one attempt."""
+    rows = [
+        [name, _origin(record), failure]
+        for name, record in records.items()
+        if (failure := _first_attempt(name, record))
+    ]
+    return _table(["job", "commit", "the first attempt"], sorted(rows)) if rows else "None."
+
+
+def _first_attempt(name: str, record: Record) -> str:
+    """Return how a job, or a test within it, had failed before this result; "" if none had."""
+    within = f"[Some of its tests](#{name}) failed." if record.retries else ""
+    return REPETITIONS.get((name, str(record.tree)), within)
 
 
 def group_section(group: Group, records: Mapping[str, Record]) -> str:

@@ -10,7 +10,16 @@ import pytest
 
 from tests.long.evidence import merged
 from tests.long.jobs import Group, Job
-from tests.long.pages import group_section, job_sections, job_table, readme_table, totals, with_part
+from tests.long.pages import (
+    REPETITIONS,
+    group_section,
+    job_sections,
+    job_table,
+    readme_table,
+    repetition_table,
+    totals,
+    with_part,
+)
 from tests.long.records import OUTPUT, Record, Result, Tree
 
 pytestmark = pytest.mark.gate
@@ -50,7 +59,7 @@ def test_the_pages_show_figures_second_attempts_and_origin(tmp_path: Path) -> No
     assert record
     records = {JOB.name: record}
     assert "of the cluster | 4 of 5 |" in readme_table([JOB], records)
-    assert "second attempts: [tcl-cluster](docs/evidence.md#" in readme_table([JOB], records)
+    assert "1 passed (1 of them only when repeated);" in readme_table([JOB], records)
     assert "| passed: [figures](#tcl-cluster) | 0:01:01 | 7.0.15 |" in job_table([JOB], records)
     assert list(job_sections([JOB], records)) == [
         "### tcl-cluster\n\n- 4 of 5\n- Second attempt: `again unit/wait`"
@@ -73,6 +82,17 @@ def test_the_readme_shows_one_figure(summary: list[str], result: Result, shown: 
 def test_a_job_without_a_record_is_shown_as_not_run() -> None:
     assert "| tcl-cluster | a purpose | not run |" in job_table([JOB], {})
     assert "of the cluster | not run |" in readme_table([JOB], {})
+    assert "1 did not run" in readme_table([JOB], {})
+
+
+@pytest.mark.parametrize(("commit", "is_shown"), [("01234567", True), ("fedcba98", False)])
+def test_a_repetition_is_shown_until_another_run_supersedes_it(
+    monkeypatch: pytest.MonkeyPatch, commit: str, is_shown: bool
+) -> None:
+    monkeypatch.setitem(REPETITIONS, (JOB.name, commit), "It timed out.")
+    records = {JOB.name: RUN}
+    assert ("when repeated" in readme_table([JOB], records)) == is_shown
+    assert ("It timed out." in repetition_table(records)) == is_shown
 
 
 @pytest.mark.parametrize(
@@ -102,7 +122,7 @@ def test_the_later_run_counts(tmp_path: Path, year: int, result: Result) -> None
 def test_a_job_without_its_summary_is_not_shown_as_passed(tmp_path: Path) -> None:
     record = publish(tmp_path, RUN, "noise\n")
     assert record
-    assert "0 passed, 1 did not pass" in totals([JOB], {JOB.name: record})
+    assert "0 passed and **1 failed**" in totals([JOB], {JOB.name: record})
     assert "| **no summary** |" in job_table([JOB], {JOB.name: record})
 
 
@@ -113,7 +133,7 @@ def test_a_row_names_the_seeds_of_its_run() -> None:
 def test_the_totals_count_only_checks() -> None:
     report = replace(JOB, name="report", is_check=False)
     records = {JOB.name: RUN, report.name: replace(RUN, result=Result.MEASURED)}
-    assert "Of the 1 long checks, 1 passed, 0 did not pass" in totals([JOB, report], records)
+    assert totals([JOB, report], records).endswith(" 1 long-running test jobs, 1 passed")
 
 
 def test_a_group_has_a_duration_only_if_all_its_jobs_have_run() -> None:
