@@ -152,7 +152,7 @@ ifneq ($(TIER),quick)
 WORKERS := 3
 test: $(VENV)/.frameworks $(VENV)/.style
 endif
-test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: make test TIER=gate
+test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: make test TIER=ci
 	$(BIN)/python $(PYTEST) --tier=$(TIER) $(ARGS)
 
 test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long checks, for about two hours; other groups: ARGS=--list
@@ -179,7 +179,7 @@ style-js:  ## check the format and the types of the JavaScript; needs Node.js
 	npx --yes --package typescript@5.9.3 tsc --project jsconfig.json
 
 check: style test  ## run style, test, and the fast tests of what is built on the server
-	$(BIN)/python $(PYTEST) --tier=gate -m "not slow"
+	$(BIN)/python $(PYTEST) --tier=ci -m "not slow"
 
 dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check them; needs git
 	$(BIN)/python -m compat.release.dist

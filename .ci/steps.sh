@@ -36,7 +36,7 @@ together() {
     return "$status"
 }
 
-# shard_of COMMIT: print the shard of the slow tests that this commit hash selects.
-shard_of() {
-    echo "shard-$((16#${1:0:7} % 5 + 1))"
+# slow_tier_of COMMIT: print the tier of slow tests that this commit hash selects.
+slow_tier_of() {
+    echo "slow-$((16#${1:0:7} % 5 + 1))"
 }

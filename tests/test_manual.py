@@ -74,7 +74,7 @@ def broken_links(page: Path) -> Iterator[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.gate
+@pytest.mark.ci
 def test_links_lead_to_files_and_definitions() -> None:
     pages = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
     assert not [f"{page.name}: {link}" for page in pages for link in broken_links(page)]

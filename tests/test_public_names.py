@@ -15,7 +15,7 @@ from pyredis.config.table import BY_NAME
 from pyredis.testing import plugin
 from tests.support import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.gate]
+pytestmark = [pytest.mark.slow, pytest.mark.ci]
 
 
 def public_names() -> dict[str, Iterable[str]]:

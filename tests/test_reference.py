@@ -13,7 +13,7 @@ from compat.omissions import NOT_IN_REDIS
 from pyredis.config.table import BY_NAME
 from tests.support import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.gate]
+pytestmark = [pytest.mark.slow, pytest.mark.ci]
 
 Pages = dict[str, Callable[[], str]]
 

@@ -16,9 +16,9 @@ from pathlib import Path
 import pytest
 
 from tests.support import ROOT
-from tests.tiers import SHARDS, TIERS
+from tests.tiers import SLOW_TIERS, TIERS
 
-pytestmark = [pytest.mark.slow, pytest.mark.gate]
+pytestmark = [pytest.mark.slow, pytest.mark.ci]
 
 # Collecting takes long, so it is done once, and pytest's hooks then select for each tier.
 COLLECT = """
@@ -55,7 +55,7 @@ def test_with_redis(): ...
 @pytest.mark.needs("chromium")
 def test_with_browser(): ...
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_marked(): ...
 
 @pytest.mark.sample(1)
@@ -65,15 +65,15 @@ def test_sampled(fault, seed): ...
 """
 EXAMPLE_FOLDERS = ("sentinel", "engine", "tools", "style")
 EXAMPLE_TIERS = {
-    "test_fast": ("quick", "quick", "gate", "style"),
-    "test_comparison": ("gate", "gate", "gate", "style"),
-    "test_with_redis": ("gate", "gate", "gate", "style"),
-    "test_with_browser": ("gate", "shard", "shard", "style"),
-    "test_marked": ("gate", "gate", "gate", "style"),
-    "test_sampled[kill-1]": ("quick", "quick", "gate", "style"),
-    "test_sampled[kill-2]": ("shard", "shard", "shard", "style"),
-    "test_sampled[pause-1]": ("gate", "shard", "shard", "style"),
-    "test_sampled[pause-2]": ("shard", "shard", "shard", "style"),
+    "test_fast": ("quick", "quick", "ci", "style"),
+    "test_comparison": ("ci", "ci", "ci", "style"),
+    "test_with_redis": ("ci", "ci", "ci", "style"),
+    "test_with_browser": ("ci", "slow", "slow", "style"),
+    "test_marked": ("ci", "ci", "ci", "style"),
+    "test_sampled[kill-1]": ("quick", "quick", "ci", "style"),
+    "test_sampled[kill-2]": ("slow", "slow", "slow", "style"),
+    "test_sampled[pause-1]": ("ci", "slow", "slow", "style"),
+    "test_sampled[pause-2]": ("slow", "slow", "slow", "style"),
 }
 
 
@@ -111,7 +111,7 @@ def test_the_tiers_omit_nothing(tmp_path: Path) -> None:
     assert not written_functions("tests") - functions_of(tests["all"])
     assert Counter(test for tier in TIERS for test in tests[tier]) == Counter(tests["all"])
 
-    for_every_change = functions_of(tests["quick"] + tests["gate"])
+    for_every_change = functions_of(tests["quick"] + tests["ci"])
     for part in ("persistence", "replication", "sentinel", "cluster"):
         assert not written_functions(f"tests/{part}") - for_every_change
 
@@ -136,9 +136,9 @@ def test_the_tier_depends_on_what_a_test_protects(tmp_path: Path) -> None:
         ("", ["fast"]),
         ("-p xdist.plugin -n 1", ["fast"]),
         ("tests", ["fast", "marked"]),
-        ("--tier=gate", ["marked"]),
+        ("--tier=ci", ["marked"]),
         ("-k marked", ["marked"]),
-        ("-m gate", ["marked"]),
+        ("-m ci", ["marked"]),
     ],
 )
 def test_the_quick_tier_runs_unless_tests_are_selected(
@@ -148,7 +148,7 @@ def test_the_quick_tier_runs_unless_tests_are_selected(
     (tmp_path / "tests").mkdir()
     shutil.copy(ROOT / "tests/tiers.py", tmp_path / "tests/conftest.py")
     (tmp_path / "tests/test_two.py").write_text(
-        "import pytest\ndef test_fast(): ...\n@pytest.mark.gate\ndef test_marked(): ...\n"
+        "import pytest\ndef test_fast(): ...\n@pytest.mark.ci\ndef test_marked(): ...\n"
     )
     command = [sys.executable, "-m", "pytest", "--disable-plugin-autoload", "-rp"]
     output = subprocess.check_output([*command, *arguments.split()], cwd=tmp_path, text=True)
@@ -171,19 +171,19 @@ def test_a_missing_package_is_reported_in_one_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.needs("bash")
-def test_commits_select_every_shard_and_no_other() -> None:
+def test_commits_select_every_slow_tier_and_no_other() -> None:
     commits = [f"{number:07x}".ljust(40, "f") for number in range(20)]
-    script = 'source .ci/steps.sh; for commit in "$@"; do shard_of "$commit"; done'
+    script = 'source .ci/steps.sh; for commit in "$@"; do slow_tier_of "$commit"; done'
     output = subprocess.check_output(["bash", "-c", script, ".ci/run", *commits], cwd=ROOT)
-    assert set(output.decode().split()) == set(SHARDS)
+    assert set(output.decode().split()) == set(SLOW_TIERS)
 
 
 def test_a_missing_program_fails_a_tier_but_skips_a_single_file() -> None:
-    test = "tests/test_tiers.py::test_commits_select_every_shard_and_no_other"
+    test = "tests/test_tiers.py::test_commits_select_every_slow_tier_and_no_other"
 
     def run(*options: str) -> int:
         command = [sys.executable, "-m", "pytest", test, *options]
         return subprocess.call(command, cwd=ROOT, env=os.environ | {"PATH": ""})
 
     assert run() == pytest.ExitCode.OK
-    assert run("--tier=gate") == pytest.ExitCode.TESTS_FAILED
+    assert run("--tier=ci") == pytest.ExitCode.TESTS_FAILED

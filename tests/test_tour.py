@@ -16,7 +16,7 @@ from pyredis.tools.lab.files import read_scenario
 from tests.raft.simulation import TIMEOUT_US, Group
 from tests.support import ROOT, EngineClient, Listener, calls
 
-pytestmark = [pytest.mark.slow, pytest.mark.gate]
+pytestmark = [pytest.mark.slow, pytest.mark.ci]
 
 TOURS = {
     section.partition("\n")[0]: section

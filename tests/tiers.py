@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
-SHARDS: Final = ("shard-1", "shard-2", "shard-3", "shard-4", "shard-5")
-TIERS: Final = ("quick", "style", "gate", *SHARDS)
+SLOW_TIERS: Final = ("slow-1", "slow-2", "slow-3", "slow-4", "slow-5")
+TIERS: Final = ("quick", "style", "ci", *SLOW_TIERS)
 
 HIGH_AVAILABILITY: Final = (
     "tests/persistence/",
@@ -38,7 +38,7 @@ BUILT_ON_THE_SERVER: Final = (
     "tests/testing/",
     "tests/tools/",
 )
-"""The tests of the packages above the server. ``make test`` leaves them to the gate."""
+"""The tests of the packages above the server. ``make test`` leaves them to the tier ``ci``."""
 
 STYLE: Final = "tests/style/"
 
@@ -58,15 +58,15 @@ def tier_of(test: pytest.Function, *, is_further_seed: bool) -> str:
     """Return the tier of a test: the first rule that applies decides."""
     if test.nodeid.startswith(STYLE):
         return "style"
-    if test.get_closest_marker("gate"):
-        return "gate"
+    if test.get_closest_marker("ci"):
+        return "ci"
     if not test.get_closest_marker("slow"):
-        return "gate" if test.nodeid.startswith(BUILT_ON_THE_SERVER) else "quick"
+        return "ci" if test.nodeid.startswith(BUILT_ON_THE_SERVER) else "quick"
     is_essential = test.nodeid.startswith(HIGH_AVAILABILITY) or _is_comparison(test)
     if is_essential and not is_further_seed:
-        return "gate"
-    # The name alone decides, so a test keeps its shard when others are added or left out.
-    return SHARDS[zlib.crc32(test.nodeid.encode()) % len(SHARDS)]
+        return "ci"
+    # The name alone decides, so a test keeps its tier when others are added or left out.
+    return SLOW_TIERS[zlib.crc32(test.nodeid.encode()) % len(SLOW_TIERS)]
 
 
 def _needed_programs(test: pytest.Item) -> set[str]:

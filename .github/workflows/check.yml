@@ -82,7 +82,7 @@ jobs:
   # In the repository's settings, the source of Pages must be "GitHub Actions".
   publish:
     if: github.event_name == 'push'
-    needs: [check, gate, site]
+    needs: [check, ci, site]
     runs-on: ubuntu-latest
     timeout-minutes: 10
     concurrency: pages
@@ -96,7 +96,7 @@ jobs:
       - id: pages
         uses: actions/deploy-pages@v4
 
-  gate:
+  ci:
     runs-on: ubuntu-latest
     timeout-minutes: 40
     container:

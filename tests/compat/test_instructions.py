@@ -52,7 +52,7 @@ def test_the_baseline_is_a_hash_and_not_a_name_that_moves() -> None:
     assert re.fullmatch("[0-9a-f]{40}", versions.baseline())
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 @pytest.mark.slow
 @pytest.mark.parametrize("name", SECTIONS)
 def test_each_section_does_its_work_under_stopped_clocks(name: str) -> None:

@@ -29,7 +29,7 @@ def tapes() -> list[Tape]:
 @pytest.mark.parametrize(
     "share",
     [
-        share if share < QUICK_SHARES else pytest.param(share, marks=pytest.mark.gate)
+        share if share < QUICK_SHARES else pytest.param(share, marks=pytest.mark.ci)
         for share in range(SHARES)
     ],
 )

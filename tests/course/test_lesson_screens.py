@@ -25,7 +25,7 @@ ADDRESSES = [
 ]
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_the_first_run_of_figure_8_can_be_read_on_a_phone(browser: Any) -> None:
     with course_page(browser, "phone") as page:
         for screen in islice(screens(page, "lesson/18"), 5):

@@ -22,7 +22,7 @@ from tests.long.pages import (
 )
 from tests.long.records import OUTPUT, Record, Result, Tree
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.ci
 
 JOB = Job(
     "tcl-cluster",

@@ -15,7 +15,7 @@ import pytest
 from tests.support import ROOT
 
 pytestmark = [
-    pytest.mark.gate,
+    pytest.mark.ci,
     pytest.mark.linux("the runner is a subreaper"),
     pytest.mark.needs("git"),
 ]

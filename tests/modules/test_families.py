@@ -328,7 +328,7 @@ def test_fake_redis_has_the_commands(server: EngineClient, example: Example) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.gate
+@pytest.mark.ci
 def test_a_cluster_routes_replicates_and_migrates(server: EngineClient, example: Example) -> None:
     with Cluster(speed=100) as cluster:
         client, source = cluster.client(), cluster.primary_of(KEY)
@@ -356,7 +356,7 @@ def test_the_simulator_has_a_workload(family: Family) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.gate
+@pytest.mark.ci
 def test_replicas_stay_equal_in_the_simulator() -> None:
     text = """nodes a b
 config b: replicaof {a}

@@ -42,7 +42,7 @@ def test_known_expressions_are_discovered() -> None:
     assert {"pyredis.protocol.doubles._NUMBER", "pyredis.protocol.quoting._ARGUMENT"} <= names
 
 
-@pytest.mark.gate  # It measures CPU time, so it is not deterministic.
+@pytest.mark.ci  # It measures CPU time, so it is not deterministic.
 @pytest.mark.parametrize(
     "pattern",
     [pytest.param(pattern, id=name) for name, pattern in dict(expressions()).items()],

@@ -18,7 +18,7 @@ TIMEOUT_MS = 500
 
 
 @pytest.mark.slow
-@pytest.mark.gate
+@pytest.mark.ci
 def test_redis_py_follows_the_leader_and_loses_nothing() -> None:
     directives = ["raft-log-max-size 10kb", "enable-debug-command yes"]
     with local.LocalRaftGroup(election_timeout_ms=TIMEOUT_MS, directives=directives) as group:

@@ -113,7 +113,7 @@ def test_the_table_counts_the_whole_loss_of_a_switch_just_before_the_load_ends()
     assert len(plain.lost) > 5 * max(10, len(extended.lost))
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "slowness", ["throttle {b,c} -> {s1,s3} 20kb", "delay {b,c} -> {s1,s3} 300ms"]
 )

@@ -41,14 +41,14 @@ def test_servers(program: local.Program) -> None:
     subprocess.run([*program, "--version"], check=True)
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_up_in_the_background(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     assert cli.main(["up", "-d", "--keep=.", f"--port={local.free_group_port()}"], "pyredis") == 0
     assert cli.main(["up", "stop"], "pyredis") == 0
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_workers_of_the_lab(tmp_path_factory: pytest.TempPathFactory) -> None:
     # Like the program ``pyredis``, this script is in another folder, and runs without -P.
     script = tmp_path_factory.mktemp("bin") / "program"
@@ -75,21 +75,21 @@ def searched_folder(
     return ["" if request.param == "relative" else str(tmp_path), *sys.path]
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_the_server_of_a_pytest_session(searched_folder: list[str]) -> None:
     with mock.patch("sys.path", searched_folder):
         server = SessionServer([])
     server.stop()
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_the_steps_of_a_grader(searched_folder: list[str]) -> None:
     with mock.patch("sys.path", searched_folder):
         steps = list(limited_steps(partial(iter, [1, 2]), Limits(20, 1024)))
     assert steps == [1, 2]
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 @pytest.mark.unix("the launcher is a shell script")
 def test_the_programs_for_a_command(searched_folder: list[str], tmp_path: Path) -> None:
     with mock.patch("sys.path", searched_folder):

@@ -54,7 +54,7 @@ def test_the_archive_grades_a_function_with_partial_credit(tmp_path: Path) -> No
     assert "Empty braces" in found["tests"][2]["output"]
 
 
-@pytest.mark.gate
+@pytest.mark.ci
 def test_a_secret_changes_the_seeds_of_each_exercise_and_the_results_do_not_show_them() -> None:
     for exercise in all_exercises():
         one, other = (Sheet(exercise, secret=secret).close() for secret in ("one", "other"))

@@ -19,7 +19,7 @@ from pyredis.config.config import Config, ConfigError
 from pyredis.server.process.process import OomScore
 from tests.support import ROOT, PyredisProcess, WireClient, free_port
 
-pytestmark = pytest.mark.gate  # Each test starts a process.
+pytestmark = pytest.mark.ci  # Each test starts a process.
 
 
 @contextlib.contextmanager
