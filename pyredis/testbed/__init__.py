@@ -1,4 +1,4 @@
-"""Observed groups of real processes, with faults: up and lab run --real.
+"""Monitors groups of real processes, and injects faults into them.
 
 ``pyredis up`` runs such a group by hand, and ``pyredis lab run --real`` by a scenario. Both use the
 same group and the same actions:

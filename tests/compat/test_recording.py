@@ -16,7 +16,7 @@ from compat.recording.tape import Case, Tape
 from compat.servers import NoReplyError
 
 SHARES = 24
-QUICK_SHARES = 6  # The gate replays the others.
+QUICK_SHARES = 6  # The tier `ci` replays the others.
 # The last bit of a distance, and Lua's reading of a damaged number, come from the C library.
 OF_THE_C_LIBRARY = re.compile("STOREDIST|0xfz")
 
