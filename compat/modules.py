@@ -68,7 +68,12 @@ DISPUTED: Final = {
     "same name, with the same requests, and the documentation expect the open bucket"
     for command in ("get", "mget", "range", "revrange", "mrange", "mrevrange")
 }
-"""The tests that the other suite contradicts. They are reported, but are not part of the share."""
+"""The tests that the other suite contradicts. They are reported, but are not part of the share.
+
+A possible cause: LATEST reads the result of a compaction rule, and users report that these rules
+work properly in Redis only in database 0. redis-py tests in database 0, and fakeredis in database
+2. pyredis follows the documentation in every database.
+"""
 
 
 def family_of(test: str) -> str:

@@ -3,6 +3,10 @@
 Time is divided into *ticks*. In each tick, every population that is active makes its share of
 requests. A population without readers writes each of its keys once. One with readers is a cache:
 a request reads a key that is chosen by popularity, and writes it after a miss.
+
+A workload has two to four populations, which arrive in phases, interleaved, or from an RDB file.
+Some consist of hashes whose fields expire. Any ten consecutive seeds cover all ten eviction
+policies, and a quarter of the workloads have a replica.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""The cases of the recording: a fixed set, and further cases that are chosen for coverage."""
+"""The cases of the recording: a fixed set, and further cases that are chosen for coverage.
+
+The fixed set has the corpus, the spec of every command, and the default and range of every
+directive. ``reach.py`` chooses the further cases, some of which are the requests of tests that need
+Redis. If pyredis compares an argument with a limit, variants try the limit and its two neighbors.
+"""
 
 from __future__ import annotations
 

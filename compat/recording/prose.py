@@ -2,6 +2,9 @@
 
 The tester compares only the facts in COMMAND DOCS, COMMAND INFO and HELP (``compat/specs.py``). The
 sentences around them belong to Redis' authors, so the recording does not keep them.
+
+``tests/compat/test_own_words.py`` checks that neither the recording nor pyredis' COMMAND DOCS and
+HELP share ten consecutive words with Redis' documentation.
 """
 
 from __future__ import annotations

@@ -2,6 +2,13 @@
 
 Redis and pyredis write these lines alike, so the same code measures both. The counts are sums over
 all servers, since chance decides which Sentinel or replica acts first.
+
+These steps are counted, from the scenario's first action on:
+
+- each event of the Sentinels, and each event of the cluster or of replication in ``_OTHER_EVENTS``;
+- the epochs that are used;
+- the servers that a Sentinel reconfigures, during its own failover and at other times;
+- the largest number of reconfigured replicas that synchronize with one primary at the same time.
 """
 
 from __future__ import annotations

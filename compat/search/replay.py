@@ -2,7 +2,7 @@
 
 The project valkey-search has recorded 46,182 replies of Redis Stack to FT.SEARCH and FT.AGGREGATE.
 They are not in this repository. FOLDER is the subfolder ``search`` of the outside samples, whose
-format ``compat/README.md`` describes.
+format ``compat/SAMPLES.md`` describes.
 
 Numbers are compared to five digits, and the order of rows only by the values that they were sorted
 by. A server that finds nothing or refuses everything would agree with many recordings. So the rule

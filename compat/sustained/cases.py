@@ -215,7 +215,11 @@ def bus_messages(side: Side) -> Figures:
 
 
 def cases(seed: int) -> dict[str, Case]:
-    """Return all cases by name. Only the last four depend on the seed."""
+    """Return all cases by name.
+
+    Only the last four depend on the seed. It chooses the kind of write, the size of the values (10
+    bytes to 200 kB), the number of clients (1 to 600), and the depth of their pipelines.
+    """
     drawn = draw(seed)
     increments = [("ZINCRBY", TAG + b"scores", 1, member) for member in range(100)]
     return {

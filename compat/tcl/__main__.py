@@ -9,6 +9,9 @@
 
 A test that passes on redis-server must pass on pyredis or have a row in ``known.py``. The exit
 status is 0 if that holds, 1 if it does not, and 2 if the tests could not be run.
+
+The servers use ports between 13000 and 30000. The slowest files are those of the cluster:
+04-resharding, 12-replica-migration-2 and 12.1-replica-migration-3.
 """
 
 from __future__ import annotations

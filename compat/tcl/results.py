@@ -1,4 +1,8 @@
-"""Parses the output of a test file and compares the results of two servers. No I/O."""
+"""Parses the output of a test file and compares the results of two servers. No I/O.
+
+Tests are counted as Redis prints them, including the setup steps that each Sentinel and cluster
+file repeats. In the files that choose their steps at random, steps of one kind count as one test.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Small programs that keep using a group. Nothing here uses ``pyredis.testing``.
 
 Each is written once, as a coroutine, and works with the blocking and the asyncio client.
+
+A program has no retries, redis-py's default ones, four attempts with exponential backoff, or
+retries for a minute.
 """
 
 from __future__ import annotations

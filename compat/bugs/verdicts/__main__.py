@@ -7,6 +7,10 @@
 
 The worst result of a program's cases must be the same as on Redis. Its test must fail if and only
 if a case breaks it, and with ``strict`` pass if and only if no fault harms it on Redis.
+
+The default faults are a lost reply, a dropped connection and a restart at each command, and SCRIPT
+FLUSH before EVALSHA. With ``--faults outage``, the two orders of a program's operations are judged
+as two separate programs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,11 @@
-"""Generates programs and their tests from random parts. Nothing here uses ``pyredis.testing``."""
+"""Generates programs and their tests from random parts. Nothing here uses ``pyredis.testing``.
+
+- There are one or two operations, idempotent or not, in a fixed or a changing order.
+- The client retries, or its caller does, or neither.
+- Errors are raised, swallowed or wrapped.
+- The code runs in the main thread, a worker, an executor, asyncio, or a task that nobody awaits.
+- The assertions are in the test, a subtest, a teardown or a plugin.
+"""
 
 from __future__ import annotations
 
