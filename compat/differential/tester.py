@@ -98,7 +98,7 @@ class Difference(Exception):
         )
         return (
             f"{self.where} of {line(self.argv)[:300]} (client {self.client + 1})\n"
-            f"#   {self.follower}: {theirs}\n#   leader: {ours}"
+            f"#   {self.follower}: {theirs}\n#   pyredis: {ours}"
         )
 
 

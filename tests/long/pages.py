@@ -15,11 +15,11 @@ from tests.long.jobs import Group, Job, jobs_of
 from tests.long.records import Record, Result, duration
 
 README_ROWS = {
-    "redis-py": "redis-py's own tests that pass on Redis",
+    "redis-py": "redis-py's test suite (without the tests that Redis fails)",
     "tcl-replication": "Redis 7.0's Tcl tests of replication",
     "tcl-sentinel": "Redis 7.0's Tcl tests of Sentinel",
     "tcl-cluster": "Redis 7.0's Tcl tests of the cluster",
-    "differential": "random commands without an unexplained difference from Redis",
+    "differential": "random commands answered as by Redis, apart from documented differences",
     "lifetimes": "workloads whose keys expire and are evicted as in Redis",
     "simulator": "scenarios in which the lab predicts what real Redis does",
     "test-failovers": "failover tests with the same result under `pyredis.testing` as on Redis",
@@ -78,8 +78,9 @@ def with_part(page: str, name: str, content: str) -> str:
 def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
     """Return one figure for each of the main jobs, and the totals of all checks."""
     rows = [[title, _at_a_glance(records.get(name))] for name, title in README_ROWS.items()]
-    table = _table(["what is checked", "result"], rows)
-    return f"{table}\n\n{totals(jobs, records)}; see [the full results](docs/evidence.md)."
+    table = _table(["what is tested", "result of pyredis"], rows)
+    link = "[the evidence page](docs/evidence.md) lists them, with the known failures they allow"
+    return f"{table}\n\n{totals(jobs, records)}; {link}."
 
 
 def _at_a_glance(record: Record | None) -> str:
@@ -101,7 +102,7 @@ def totals(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
     checks = [job.name for job in jobs if job.is_check]
     runs = {name: records[name] for name in checks if name in records}
     passed = [name for name, run in runs.items() if run.result is Result.PASSED]
-    text = f"Of the project's {len(checks)} long-running test jobs, {len(passed)} passed"
+    text = f"Of the project's {len(checks)} long-running test programs, {len(passed)} passed"
     if repeated := sum(bool(_first_attempt(name, runs[name])) for name in passed):
         text += f" ({repeated} of them only when repeated)"
     if failed := len(runs) - len(passed):

@@ -133,7 +133,7 @@ def test_a_row_names_the_seeds_of_its_run() -> None:
 def test_the_totals_count_only_checks() -> None:
     report = replace(JOB, name="report", is_check=False)
     records = {JOB.name: RUN, report.name: replace(RUN, result=Result.MEASURED)}
-    assert totals([JOB, report], records).endswith(" 1 long-running test jobs, 1 passed")
+    assert totals([JOB, report], records).endswith(" 1 long-running test programs, 1 passed")
 
 
 def test_a_group_has_a_duration_only_if_all_its_jobs_have_run() -> None:

@@ -130,7 +130,7 @@ def test_random_requests_get_the_replies_of_redis_sentinel(
         # The passing of time must not show: no server becomes SDOWN.
         if "down-after-milliseconds" in request and {"1", "2", "7"} & set(request):
             continue
-        # Two faults of Redis (README): it reads -1 as the last epoch, and a new group votes again.
+        # Two bugs of Redis (README): it reads -1 as the last epoch, and a new group votes again.
         is_vote = "IS-MASTER-DOWN-BY-ADDR" in request
         if (is_vote and ("-1" in request or request[3] in "23")) or request[1:] == ["REMOVE", NAME]:
             continue
