@@ -41,6 +41,7 @@ from pyredis.base.version import VERSION
 from pyredis.data.keyspace.field_expiry import count_volatile
 from pyredis.node.key_sizes import key_sizes
 from pyredis.node.overview import Overview, percent
+from pyredis.replication.downstream.memory import buffer_bytes
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -193,7 +194,7 @@ def _memory(node: DataNode) -> Text:
         f"mem_fragmentation_bytes:{view.resident - view.used}\r\n"
         f"mem_not_counted_for_evict:{view.not_counted}\r\n"
         f"mem_replication_backlog:{view.backlog}\r\n"
-        f"mem_total_replication_buffers:{view.backlog + node.replication.primary.buffer_bytes}\r\n"
+        f"mem_total_replication_buffers:{view.backlog + buffer_bytes(node.replication.primary)}\r\n"
         "mem_replica_full_sync_buffer:0\r\n"
         f"mem_clients_slaves:{view.replicas}\r\n"
         f"mem_clients_normal:{view.clients}\r\n"
@@ -498,7 +499,7 @@ def _replication(node: DataNode) -> Text:
         yield f"aof_position:{position}\r\n"  # Differs from Redis: see persistence/aof/position.py
     yield f"connected_slaves:{len(primary.replicas)}\r\n"
     if engine.config.min_replicas_to_write and engine.config.min_replicas_max_lag:
-        yield f"min_slaves_good_slaves:{primary.good_replicas}\r\n"
+        yield f"min_slaves_good_slaves:{primary.acks.good_replicas}\r\n"
     for number, each in enumerate(primary.replicas.values()):
         if each.host:
             yield (

@@ -12,6 +12,7 @@ their context (``context.py``).
 
 from __future__ import annotations
 
+import functools
 from typing import TYPE_CHECKING, ClassVar
 
 from pyredis.engine.acl.enforcer import AclEnforcer
@@ -28,6 +29,7 @@ from pyredis.node.shutdown import Shutdown, ShutdownOptions
 from pyredis.persistence.child import ChildManager
 from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
+from pyredis.replication.downstream.memory import backlog_bytes, not_counted_bytes
 from pyredis.replication.role import Replication
 from pyredis.scripting.manager import Scripting
 
@@ -153,11 +155,11 @@ class DataNode(Node):
         self.memory.reporters += [
             lambda: self.scripting.used_bytes,
             # What the backlog holds beyond its size, for slow replicas, is in `not_counted`.
-            lambda: min(primary.backlog_bytes, self.engine.config.repl_backlog_size),
+            lambda: min(backlog_bytes(primary), self.engine.config.repl_backlog_size),
         ]
         self.memory.not_counted += [
             lambda: self.aof.feed.buffered_bytes,
-            primary.not_counted_bytes,
+            functools.partial(not_counted_bytes, primary),
         ]
         engine.ctx = DataContext(engine, self)
 
@@ -214,7 +216,7 @@ class DataNode(Node):
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Persist the data and return the exit status. Raises Error on failure, unless forced."""
-        self.replication.primary.log_lagging_replicas()
+        self.replication.primary.acks.log_lagging_replicas()
         self.saver.prepare_exit(save=wanted.save, nosave=wanted.nosave, force=wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
         return 1 if self.aof.has_unsynced_writes else 0

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.replication.downstream.memory import backlog_bytes
+
 if TYPE_CHECKING:
     from pyredis.node.node import DataNode
 
@@ -32,7 +34,7 @@ class Overview:
         self.replicas = 0
         for replica in replication.primary.replicas.values():
             self.replicas += replica.session.memory_bytes()
-        self.backlog = replication.primary.backlog_bytes
+        self.backlog = backlog_bytes(replication.primary)
         self.aof_buffer = node.aof.feed.buffered_bytes
         self.eval_vm = scripting.eval_vm_bytes
         self.function_vm = scripting.function_vm_bytes

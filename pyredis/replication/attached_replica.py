@@ -1,6 +1,7 @@
 """The state that a primary keeps for each of its replicas.
 
-After PSYNC or SYNC, a replica goes through these phases, driven by ``primary.py``:
+After a partial resync, a replica is ONLINE at once. In a full synchronization it goes through these
+phases, driven by ``downstream/snapshots.py``:
 
     WAIT_START   it needs a full synchronization, and no suitable snapshot has started
     WAIT_END     its snapshot is being created; its stream starts at the snapshot's offset

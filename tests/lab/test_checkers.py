@@ -59,7 +59,7 @@ def test_wait_count_that_is_too_high_is_detected() -> None:
         simulation.network.block("a", "b")
         simulation.network.block("a", "c")
         primary: Any = simulation.nodes["a"].parts.replication.primary
-        primary.count_acked = lambda offset: 2
+        primary.acks.count_acked = lambda offset: 2
 
     violation = broken(plant)
     assert violation.kind == "wait"

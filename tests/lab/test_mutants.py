@@ -19,6 +19,8 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.world.clock import SimClock
 from pyredis.persistence.aof.feed import AofFeed
 from pyredis.replication.attached_replica import Phase
+from pyredis.replication.downstream.acks import Acks
+from pyredis.replication.downstream.timers import Timers
 from pyredis.replication.history import Refusal, ReplicationHistory
 from pyredis.replication.primary import Primary
 from pyredis.replication.role import Replication
@@ -53,8 +55,8 @@ def extend_old_replication_id(history: ReplicationHistory, replid: str) -> None:
     history.replid = replid
 
 
-def count_all_online_replicas(primary: Primary, offset: int) -> int:
-    return sum(each.phase is Phase.ONLINE for each in primary.replicas.values())
+def count_all_online_replicas(acks: Acks, offset: int) -> int:
+    return sum(each.phase is Phase.ONLINE for each in acks._primary.replicas.values())
 
 
 def skip_fsync(feed: AofFeed, file: Output) -> None:
@@ -90,7 +92,7 @@ def monotonic_clock_that_jumps(clock: SimClock) -> int:
     return (clock.monotonic_us() + clock.offset_us) * 1000
 
 
-def failing(primary: Primary) -> None:
+def failing(timers: Timers) -> None:
     raise ArithmeticError("a defect")
 
 
@@ -137,13 +139,13 @@ def failover() -> Iterator[tuple[int, Scenario]]:
             campaign,
             {"same-stream", "equal-data", "lost-write"},
         ),
-        ((Primary, "count_acked"), count_all_online_replicas, campaign, {"wait"}),
+        ((Acks, "count_acked"), count_all_online_replicas, campaign, {"wait"}),
         ((AofFeed, "_sync_if_due"), skip_fsync, power_cuts, {"restart"}),
         ((Primary, "take"), drop_propagated_deletions, campaign, {"equal-data"}),
         ((Primary, "take"), propagate_wrong_ttls, campaign, {"equal-data"}),
         ((Replication, "unfollow"), delete_ledgers_on_promotion, failover, {"lost-write"}),
         ((JobRunner, "end"), keep_running_after_shutdown, orderly_stops, {"restart", "wait"}),
-        ((Primary, "cron"), failing, campaign, {"defect"}),
+        ((Timers, "cron"), failing, campaign, {"defect"}),
         (
             (SimClock, "monotonic_ns"),
             monotonic_clock_that_jumps,
@@ -177,5 +179,5 @@ def test_a_check_with_nothing_to_compare_is_not_counted(monkeypatch: pytest.Monk
 
     assert waits() > 50
     monkeypatch.setattr(Replication, "on_getack", lambda replication: None)
-    monkeypatch.setattr(Primary, "count_acked", lambda primary, offset: 0)
+    monkeypatch.setattr(Acks, "count_acked", lambda acks, offset: 0)
     assert waits() == 0

@@ -367,7 +367,7 @@ def test_snapshot_with_an_invalid_stream_database_is_accepted(
 
 
 def test_a_diskless_primary_buffers_only_one_chunk(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pyredis.replication.diskless.CHUNK_BYTES", 50)
+    monkeypatch.setattr("pyredis.replication.downstream.diskless.CHUNK_BYTES", 50)
     group = Group()
     primary, replica = stalled_pair(group)
     wire = group.wire(replica, primary)

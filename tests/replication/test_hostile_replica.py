@@ -19,7 +19,7 @@ def test_acknowledgement_does_not_cover_later_writes() -> None:
     group.settle()
     side = primary.replication.primary
     later = primary.replication.history.offset + 1
-    assert (side.count_acked(later), side.count_fsynced(later)) == (0, 0)
+    assert (side.acks.count_acked(later), side.acks.count_fsynced(later)) == (0, 0)
 
 
 @pytest.mark.parametrize("host", ["h\r\nrole:slave", "h,port=1"])

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.replication.primary import GETACK, PING
+from pyredis.replication.downstream.acks import GETACK
+from pyredis.replication.downstream.timers import PING
 from tests.replication.helpers import DISK, fill
 from tests.support import DifferentialClient
 from tests.support.group import Group

@@ -8,7 +8,7 @@ import pytest
 
 from pyredis.engine.sessions.session import Session
 from pyredis.replication.attached_replica import Phase
-from pyredis.replication.primary import PING
+from pyredis.replication.downstream.timers import PING
 from tests.replication.helpers import (
     DISK,
     KINDS,

@@ -178,7 +178,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
             offset = canonical_integer(value)
             if replica.attached and offset is not None:
                 fsynced = by_option.get(b"fack", b"")
-                node.primary.on_ack(session, offset, canonical_integer(fsynced))
+                node.primary.acks.on_ack(session, offset, canonical_integer(fsynced))
             return NO_REPLY
         if word == b"getack":
             if session.from_primary:

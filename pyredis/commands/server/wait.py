@@ -44,12 +44,12 @@ def wait(ctx: DataContext, numreplicas: bytes, timeout: bytes) -> Reply | Block:
     wanted = integer(numreplicas)
     deadline_ms = wait_deadline_ms(ctx, timeout)
     offset = _write_offset(ctx)
-    confirmed = node.primary.count_acked(offset)
+    confirmed = node.primary.acks.count_acked(offset)
     if confirmed >= wanted:
         return confirmed
     if ctx.session.blocked is None:
         node.request_acks()
-    return Block((), deadline_ms, lambda: node.primary.count_acked(offset), on_ack=True)
+    return Block((), deadline_ms, lambda: node.primary.acks.count_acked(offset), on_ack=True)
 
 
 @command(
@@ -87,7 +87,10 @@ def waitaof(ctx: DataContext, numlocal: bytes, numreplicas: bytes, timeout: byte
 def _fsynced(node: Replication, offset: int) -> list[int]:
     """Return whether this server has fsynced an offset (0 or 1), and how many replicas have."""
     synced = node.fsynced_offset()
-    return [1 if synced is not None and synced >= offset else 0, node.primary.count_fsynced(offset)]
+    return [
+        1 if synced is not None and synced >= offset else 0,
+        node.primary.acks.count_fsynced(offset),
+    ]
 
 
 def _write_offset(ctx: DataContext) -> int:

@@ -137,9 +137,9 @@ class Diskless:
                 f"Streamed RDB transfer with replica {each.name} succeeded. The command stream "
                 "begins after its first acknowledgement.",
             )
-            self._primary.await_ack(each)
+            self._primary.snapshots.await_ack(each)
         self._child.close_stream()
-        self._primary.start_waiting_snapshot()
+        self._primary.snapshots.start_if_due()
 
     def on_replica_lost(self) -> None:
         """Handle the loss of a replica in the transfer. Kill the child if it was the last one."""
