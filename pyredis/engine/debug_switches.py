@@ -12,3 +12,4 @@ class DebugSwitches:
     cron_paused: bool = False
     checksums_ignored: bool = False  # of RDB files and DUMP payloads that are read
     scripts_may_call_all: bool = False  # even what is flagged noscript
+    aof_flush_pause_us: int = 0  # a pause before each write to the AOF

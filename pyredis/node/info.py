@@ -306,7 +306,7 @@ def _persistence(node: DataNode) -> Text:
             "aof_pending_rewrite:0\r\n"  # as in Redis since version 4
             f"aof_buffer_length:{aof.feed.buffered_bytes}\r\n"
             f"aof_pending_bio_fsync:{_BIT[aof.feed.syncing]}\r\n"
-            f"aof_delayed_fsync:{aof.feed.delayed_syncs}\r\n"
+            f"aof_delayed_fsync:{aof.feed.stats.delayed_syncs}\r\n"
         )
     if loading is not None:
         yield (
@@ -650,7 +650,7 @@ def _keyspace(node: DataNode) -> Text:
 def _debug(node: DataNode) -> Text:
     engine = node.engine
     yield (
-        f"eventloop_duration_aof_sum:{node.aof.feed.spent_ns // 1000}\r\n"
+        f"eventloop_duration_aof_sum:{node.aof.feed.stats.spent_ns // 1000}\r\n"
         f"eventloop_duration_cron_sum:{engine.stats.cron_ns // 1000}\r\n"
         f"eventloop_duration_max:{engine.stats.cycle_max_ns // 1000}\r\n"
         f"eventloop_cmd_per_cycle_max:{node.metrics.commands_per_cycle_max}\r\n"

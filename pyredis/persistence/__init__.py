@@ -13,7 +13,8 @@ BGSAVE and save points).
 ``aof/`` implements the append-only file: ``manifest`` (the list of its files), ``feed`` (appending
 and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF directory),
 ``commands`` and ``base`` (writing a base file), ``rewriter`` (BGREWRITEAOF), and ``manager``, which
-coordinates them.
+coordinates them. The feed uses ``progress`` (what is on disk), ``errors`` (a failing disk),
+``timestamps`` and ``position`` (annotations), and ``stats``.
 
 Disks and child processes are accessed only through the interfaces in ``pyredis.base.interfaces``.
 """

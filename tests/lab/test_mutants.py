@@ -60,7 +60,7 @@ def count_all_online_replicas(acks: Acks, offset: int) -> int:
 
 
 def skip_fsync(feed: AofFeed, file: Output) -> None:
-    feed._record_synced(feed.good_size, feed.offset_source())
+    feed.progress.record_synced(feed.progress.written_size, feed.progress.offset_source())
 
 
 def drop_propagated_deletions(

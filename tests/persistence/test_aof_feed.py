@@ -212,7 +212,7 @@ def test_a_restart_syncs_what_the_killed_process_has_written() -> None:
 
 def test_waitaof_needs_no_fsync_for_a_command_that_only_replicas_get() -> None:
     sim = server()
-    sim.node.aof.feed.offset_source = lambda: 100
+    sim.node.aof.feed.progress.offset_source = lambda: 100
     sim.tick()
     assert sim.node.aof.synced_offset == 100
 
@@ -460,7 +460,7 @@ def test_debug_flush_sleep_delays_the_write() -> None:
     sim = server()
     sim.engine.host.sleep = slept.append  # type: ignore[method-assign, assignment]
     sim("DEBUG", "AOF-FLUSH-SLEEP", 2000)
-    sim.node.aof.feed.flush_pause_us = 2000
+    sim.engine.switches.aof_flush_pause_us = 2000
     sim("SET", "a", 1)
     assert slept == [0.002]
 

@@ -396,7 +396,7 @@ def _loadaof(ctx: DataContext) -> Reply:
 @_sub("AOF-FLUSH-SLEEP", 1, usage="microseconds")
 def _aof_flush_sleep(ctx: DataContext, duration_us: bytes) -> Reply:
     """Have the server sleep before each write to the append-only file."""
-    ctx.node.aof.feed.flush_pause_us = integer(duration_us)
+    ctx.engine.switches.aof_flush_pause_us = integer(duration_us)
     return OK
 
 

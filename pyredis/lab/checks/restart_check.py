@@ -67,7 +67,7 @@ class RestartCheck:
             disk=node.disk,
             has_current_files=has_current_files,
             is_aof_delayed=aof.feed.buffered_bytes > 0,
-            is_aof_failing=bool(aof.feed.error),
+            is_aof_failing=bool(aof.errors.message),
         )
 
     def ledger_at_exit(self, node: SimDataNode, client: str) -> bytes:

@@ -96,7 +96,7 @@ def _streams(host: SimDataNode) -> State:
     backlog = node.replication.primary.backlog
     return stream_state(node) | {
         "backlog": None if backlog is None else backlog.first,
-        "synced": node.aof.feed.synced_offset if config.appendonly else None,
+        "synced": node.aof.feed.progress.synced_offset if config.appendonly else None,
         "snapshots": bool(config.save),
         "unsaved": None if config.appendonly else node.saver.changes,
         "lease": _lease(host),

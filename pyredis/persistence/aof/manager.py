@@ -25,6 +25,7 @@ from pyredis.config.config import ConfigError
 from pyredis.engine.gates import GateOrder, flags_of
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.persistence.aof.base import write_base
+from pyredis.persistence.aof.errors import DiskErrors
 from pyredis.persistence.aof.feed import ALWAYS, AofFeed
 from pyredis.persistence.aof.files import AofFiles
 from pyredis.persistence.aof.loading import AofError, AofLoading
@@ -55,14 +56,15 @@ class AofManager:
         self.saver = saver
         self.state: State = OFF
         self.files = AofFiles(engine)
-        self.feed = AofFeed(engine, saver.child, self._on_write_lost, self.update_gate)
+        self.errors = DiskErrors(engine, self.update_gate)
+        self.feed = AofFeed(engine, saver.child, self.errors)
         self._checked_offset: int | None = None  # ``synced_offset`` at the last check of WAITAOF
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
         self._on_position_loaded: Callable[[int], None] = lambda offset: None
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
-        self._other_bytes = 0  # current_bytes minus feed.written_bytes
+        self._other_bytes = 0  # current_bytes minus feed.stats.written_bytes
         engine.config.subscribe(("appendonly",), self._switch)
         engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
         engine.config.subscribe(("dir",), self._move)
@@ -85,14 +87,14 @@ class AofManager:
         ``offset`` returns the current replication offset, for WAITAOF. ``position`` returns the
         position to record in the file, and ``on_loaded`` gets the offset that a loaded file has.
         """
-        self.feed.offset_source = offset
+        self.feed.progress.offset_source = offset
         self.feed.positions.source = position
         self._on_position_loaded = on_loaded
 
     def reset_stats(self) -> None:
         """Reset the AOF statistics (CONFIG RESETSTAT)."""
         self.rewriter.count = self.rewriter.failures = 0
-        self.feed.delayed_syncs = self.feed.spent_ns = 0
+        self.feed.stats.delayed_syncs = self.feed.stats.spent_ns = 0
 
     @property
     def on(self) -> bool:
@@ -112,11 +114,11 @@ class AofManager:
     @property
     def current_bytes(self) -> int:
         """The total size of the base and incremental files."""
-        return self._other_bytes + self.feed.written_bytes
+        return self._other_bytes + self.feed.stats.written_bytes
 
     def _resize(self, size: int) -> None:
         """Set ``current_bytes`` to ``size``."""
-        self._other_bytes = size - self.feed.written_bytes
+        self._other_bytes = size - self.feed.stats.written_bytes
 
     @property
     def rewriting(self) -> bool:
@@ -126,7 +128,7 @@ class AofManager:
     @property
     def synced_offset(self) -> int | None:
         """The replication offset up to which the AOF is fsynced, or None unless the AOF is on."""
-        return self.feed.synced_offset if self.on else None
+        return self.feed.progress.synced_offset if self.on else None
 
     # Start
 
@@ -335,7 +337,7 @@ class AofManager:
         folder = self.files.folder
         if folder is not None and not self.off:
             with contextlib.suppress(OSError):  # the size only affects automatic rewrites
-                self._resize(folder.size(base) + self.feed.good_size)
+                self._resize(folder.size(base) + self.feed.progress.written_size)
                 self.base_bytes = self.current_bytes
         if self.waiting:
             self._set_state(ON)
@@ -367,7 +369,7 @@ class AofManager:
             self.feed.flush()
         except Exception:
             if self.engine.config.appendfsync == ALWAYS:
-                self._on_write_lost()
+                self.errors.exit_without_replies()
             raise
 
     def prepare_exit(self, *, force: bool) -> None:
@@ -406,7 +408,7 @@ class AofManager:
     @property
     def write_error(self) -> str:
         """The error that prevents writing the AOF, or "" if there is none."""
-        return self.feed.error if not self.off else ""
+        return self.errors.message if not self.off else ""
 
     def update_gate(self) -> None:
         """Reject write commands with MISCONF exactly while the AOF cannot be written."""
@@ -422,10 +424,6 @@ class AofManager:
         if "write" in flags_of(engine, session, entry, argv) or entry.spec.name == "PING":
             return Error(f"MISCONF Errors writing to the AOF file: {self.write_error}")
         return None
-
-    def _on_write_lost(self) -> None:
-        """Exit without sending pending replies: a write under appendfsync always is not durable."""
-        self.engine.jobs.end(1, send_replies=False)
 
     # Rewriting
 

@@ -58,8 +58,8 @@ class AofRewriter:
         self.count = 0
         self._child_id = 0
         self._folder: Disk | None = None  # the child's directory, even if ``dir`` changes
-        self._failed_syncs = 0  # feed.failed_syncs when the running rewrite started
-        self._covered_syncs = 0  # feed.failed_syncs when the last successful rewrite started
+        self._failed_syncs = 0  # errors.failed_syncs when the running rewrite started
+        self._covered_syncs = 0  # errors.failed_syncs when the last successful rewrite started
         self._state_at_start = ""  # the AOF state when the running rewrite started
         self._delay_minutes = 0
         self._not_before_ms: int | None = None
@@ -97,7 +97,7 @@ class AofRewriter:
             self._files.make(folder)
             self._open_increment(folder)
             self._folder = folder.fixed()
-            self._failed_syncs = self._manager.feed.failed_syncs
+            self._failed_syncs = self._manager.errors.failed_syncs
             self.count += 1
             self._child_id = self._process.start("aof", CHILD_TITLE, self._child, self._child_ended)
         except (AofError, ManifestError) as error:
@@ -281,8 +281,8 @@ class AofRewriter:
         # Differs from Redis: a failed fsync may have left a gap in the file, so rewrite it.
         if (
             manager.on
-            and self._covered_syncs != manager.feed.failed_syncs
-            and not manager.feed.error
+            and self._covered_syncs != manager.errors.failed_syncs
+            and not manager.errors.message
         ):
             if not self._is_backing_off():
                 engine.log("notice", "Rewriting the AOF, because an fsync has failed")

@@ -291,12 +291,12 @@ class TestRestart:
 
     def test_a_full_disk_with_everysec(self, run: StubRun) -> None:
         enable_aof(run.a, "everysec")
-        run.a.aof.feed.error = "No space left on device"
+        run.a.aof.errors.message = "No space left on device"
         assert restart_a(run) == PASSED
 
     def test_a_full_disk_with_always(self, run: StubRun) -> None:
         enable_aof(run.a, "always")
-        run.a.aof.feed.error = "No space left on device"
+        run.a.aof.errors.message = "No space left on device"
         assert restart_a(run) == unsynced("0.000", "always")
 
     # A pause that ended within the window extends it.
