@@ -259,15 +259,16 @@ def _memory_of_scripts(view: Overview, scripting: Scripting) -> str:
 
 def _persistence(node: DataNode) -> Text:
     saver = node.saver
+    loader = node.loader
     async_loading = node.replication.async_loading
     report = node.child.report
-    loading = saver.loading or async_loading
-    last_load = loading or saver
+    loading = loader.loading or async_loading
+    last_load = loading or loader
     aof = node.aof
     rewriter = node.aof.rewriter
     keys_total = node.child.keys if node.child.purpose else 0
     yield (
-        f"loading:{_BIT[saver.loading is not None]}\r\n"
+        f"loading:{_BIT[loader.loading is not None]}\r\n"
         f"async_loading:{_BIT[async_loading is not None]}\r\n"
         f"current_cow_peak:{report.cow_peak_bytes}\r\n"
         f"current_cow_size:{report.cow_bytes}\r\n"

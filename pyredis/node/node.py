@@ -26,7 +26,9 @@ from pyredis.node.info import COMMON_SECTIONS, DATA_SECTIONS, Section
 from pyredis.node.rates import Metrics
 from pyredis.node.search import Search
 from pyredis.node.shutdown import Shutdown, ShutdownOptions
+from pyredis.persistence.aof.manager import AofManager
 from pyredis.persistence.child import ChildManager
+from pyredis.persistence.loader import DataLoader
 from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
 from pyredis.replication.downstream.memory import backlog_bytes, not_counted_bytes
@@ -129,6 +131,7 @@ class DataNode(Node):
     """A server that stores data, as a primary or a replica."""
 
     saver_class: ClassVar[type[Saver]] = Saver
+    loader_class: ClassVar[type[DataLoader]] = DataLoader
 
     def __init__(self, engine: Engine) -> None:
         """Build the components. Their cron jobs run in the order of construction."""
@@ -145,10 +148,14 @@ class DataNode(Node):
             self.search,
             self.memory.used_bytes,
         )
-        self.aof = self.saver.aof
+        self.aof = AofManager(self.saver)
+        self.loader = self.loader_class(
+            engine, self.aof, lambda: self.scripting.libraries, self.search
+        )
+        engine.cron_jobs.append(self.start_due_child)
         self.scripting = Scripting(engine, self.enforcer, self.saver, self.evictor)
         self.sampler = CompatibilitySampler(engine, self.scripting)
-        self.replication = Replication(engine, self.saver)
+        self.replication = Replication(engine, self.saver, self.loader, self.aof)
         self.link_users.append(self.replication)
         self.sections = DATA_SECTIONS
         primary = self.replication.primary
@@ -202,6 +209,19 @@ class DataNode(Node):
         """Write the AOF buffer to the append-only file."""
         self.aof.flush()
 
+    def start_due_child(self) -> None:
+        """Start a background save or an AOF rewrite if one is due.
+
+        Only one runs at a time, so the order matters. It is that of Redis: a scheduled AOF rewrite,
+        a save point, an automatic AOF rewrite, a scheduled save.
+        """
+        if self.engine.loading or self.saver.disk is None or self.child.purpose:
+            return
+        self.aof.rewriter.start_if_scheduled()
+        self.saver.check_save_points()
+        self.aof.rewriter.start_if_needed()
+        self.saver.start_if_scheduled()
+
     def delays_shutdown(self) -> bool:
         """Return whether a replica is lagging."""
         offset = self.replication.history.offset
@@ -217,14 +237,25 @@ class DataNode(Node):
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
         """Persist the data and return the exit status. Raises Error on failure, unless forced."""
         self.replication.primary.acks.log_lagging_replicas()
-        self.saver.prepare_exit(save=wanted.save, nosave=wanted.nosave, force=wanted.force)
+        self.persist_before_exit(save=wanted.save, nosave=wanted.nosave, force=wanted.force)
         # An AOF write failure that broke the fsync guarantee has already stopped the server.
         return 1 if self.aof.has_unsynced_writes else 0
+
+    def persist_before_exit(
+        self, *, save: bool = False, nosave: bool = False, force: bool = False
+    ) -> None:
+        """Kill a saving child, flush the AOF, and write a final snapshot if one is wanted.
+
+        The options are those of SHUTDOWN. Raises Error on failure, unless ``force`` is set.
+        """
+        self.saver.abandon_background_save()
+        self.aof.prepare_exit(force=force)
+        self.saver.save_before_exit(save=save, nosave=nosave, force=force)
 
     def dismantle(self) -> None:
         """Also break the cycles between each component and its own parts."""
         self.scripting.dismantle()
         primary = self.replication.primary
-        for part in (self.saver, self.aof, self.scripting, self.replication, primary):
+        for part in (self.saver, self.loader, self.aof, self.scripting, self.replication, primary):
             vars(part).clear()
         super().dismantle()

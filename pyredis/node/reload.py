@@ -27,16 +27,17 @@ def reload_snapshot(
     """
     engine = node.engine
     saver = node.saver
+    loader = node.loader
     replication = node.replication
     file = saver.place()
     if save and not saver.write_file():
         raise Error("ERR")
     try:
         with contextlib.closing(file.open()) as source:
-            loading = Loading(saver, source)
+            loading = Loading(loader, source)
             while loading.step() is not None:
                 pass
-            dataset = saver.install_dataset(loading, flush=flush, merge=merge)
+            dataset = loader.install_dataset(loading, flush=flush, merge=merge)
     except (LoadError, OSError) as error:
         for line in str(error).split("\n"):
             engine.log("warning", line)
@@ -75,27 +76,27 @@ def reload_aof(node: DataNode) -> None:
 
 def _replay_aof(node: DataNode, folder: Disk) -> None:
     engine = node.engine
-    saver = node.saver
+    loader = node.loader
     aof = node.aof
     dbs = node.engine.ks.dbs
-    restore_functions = saver.functions.undo()
-    indexes = saver.indexes.saved()
+    restore_functions = loader.functions.undo()
+    indexes = loader.indexes.saved()
     engine.own_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]
     try:
         aof.feed.flush_and_sync()
         aof.files.read()
-        saver.functions.put_all([], Policy.FLUSH)
+        loader.functions.put_all([], Policy.FLUSH)
         if not aof.files.manifest.empty:
-            loading = AofLoading(saver, folder, aof.files.manifest)
-            saver.set_loading(loading)  # clients may be served during a slow script in the AOF
+            loading = AofLoading(loader, folder, aof.files.manifest)
+            loader.set_loading(loading)  # clients may be served during a slow script in the AOF
             while loading.step() is not None:
                 pass
     except BaseException as error:
         for db, (data, expires) in zip(dbs, contents, strict=True):
             db.adopt(data, expires)
         restore_functions()
-        saver.indexes.restore(indexes)
+        loader.indexes.restore(indexes)
         if not isinstance(error, (LoadError, OSError)):
             raise
         for line in str(error).split("\n"):
@@ -103,4 +104,4 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
         raise Error("ERR Error trying to load the AOF files, check server logs.") from error
     finally:
         engine.own_writes.end_stream()
-        saver.set_loading(None)
+        loader.set_loading(None)

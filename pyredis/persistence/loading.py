@@ -27,7 +27,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Input
     from pyredis.engine.engine import Engine
-    from pyredis.persistence.saver import Saver
+    from pyredis.persistence.loader import DataLoader
 
 SLICE_NS: Final = 10_000_000
 _CHUNK_BYTES: Final = 1 << 16  # takes a few milliseconds to parse if collections are small
@@ -60,15 +60,15 @@ class Loading:
     """
 
     def __init__(
-        self, saver: Saver, file: Input | None = None, *, keeps_expired: bool = False
+        self, loader: DataLoader, file: Input | None = None, *, keeps_expired: bool = False
     ) -> None:
         """Prepare to load an RDB file.
 
         Set ``keeps_expired`` for the RDB base of an AOF: the commands that follow it may refer to
         keys that have since expired.
         """
-        engine = self._engine = saver.engine
-        self._saver = saver
+        engine = self._engine = loader.engine
+        self._data_loader = loader
         self._file = file
         keeps_expired = keeps_expired or engine.role == "replica"
         drop_before_ms = NEVER if keeps_expired else engine.clock.now_ms()
@@ -76,7 +76,7 @@ class Loading:
             engine.config,
             len(engine.ks.dbs),
             drop_before_ms,
-            checks=saver.uses_checksums and not engine.switches.checksums_ignored,
+            checks=loader.verifies_checksums and not engine.switches.checksums_ignored,
             strict=engine.config.sanitize_dump_payload == "yes",
         )
         self.total_bytes = file.size if file is not None else 0
@@ -196,7 +196,7 @@ class Loading:
         duplicate = None if flush or merge else dataset.find_conflict(engine.ks)
         if duplicate is not None:
             raise LoadError(f"RDB has duplicated key {_shown(duplicate)}")
-        functions = self._saver.functions
+        functions = self._data_loader.functions
         if dataset.functions or (flush and functions.texts()):
             policy = Policy.APPEND
             if flush:

@@ -1,4 +1,4 @@
-"""RDB snapshots: SAVE, BGSAVE, save points, and loading at startup.
+"""RDB snapshots: SAVE, BGSAVE and save points.
 
 The keyspace counts changes in ``ks.dirty``. The changes made since the last successful save are
 those that a crash would lose. A *save point* (seconds, changes) triggers when there are at least
@@ -20,14 +20,11 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Collection, Iterator
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.base.interfaces.system import ChildEnd, Disk, Input, Report
 from pyredis.engine.gates import GateOrder, rdb_save_failed
-from pyredis.persistence.aof.loading import AofLoading
-from pyredis.persistence.aof.manager import AofManager
-from pyredis.persistence.loading import LoadError, Loading, key_delay_us, log_summary
-from pyredis.persistence.rdb.dataset import Dataset
+from pyredis.persistence.loading import key_delay_us
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
 from pyredis.persistence.store import StoreError, store
@@ -40,9 +37,9 @@ if TYPE_CHECKING:
     from pyredis.persistence.indexes import Indexes
 
 CHILD_TITLE: Final = "redis-rdb-bgsave"
-ALL: Final = frozenset(("data", "functions"))
+SnapshotPart = Literal["data", "functions"]
+ALL: Final[frozenset[SnapshotPart]] = frozenset(("data", "functions"))
 RETRY_DELAY_S: Final = 5
-RAFT_FOLDER: Final = "raft"
 _IN_PROGRESS: Final = "ERR Background save already in progress"
 _OTHER_CHILD: Final = (
     "ERR Another child process is active (AOF?): can't BGSAVE right now. Use BGSAVE SCHEDULE in "
@@ -73,7 +70,7 @@ class BackgroundSave(NamedTuple):
 
 
 class Saver:
-    """The component that saves and loads the dataset of one engine. It also owns the AOF."""
+    """The component that saves the dataset of one engine in the RDB format."""
 
     def __init__(
         self,
@@ -83,7 +80,7 @@ class Saver:
         indexes: Indexes,
         used_bytes: Callable[[], int],
     ) -> None:
-        """Create the component and register its cron job.
+        """Create the component without a disk; ``connect`` gives it one.
 
         ``functions`` returns the function libraries. ``used_bytes`` returns the memory usage to
         record in the RDB file.
@@ -107,22 +104,16 @@ class Saver:
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
         self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
-        self.on_loaded: list[Callable[[Dataset], None]] = []  # hooks run after the startup load
-        self.loading: Loading | AofLoading | None = None
-        self.keys_loaded = 0
-        self.keys_expired = 0
         self.reset_stats()
         engine.config.subscribe(("save", "stop-writes-on-bgsave-error"), self._apply_gate)
-        self.aof = AofManager(self)
-        engine.cron_jobs.append(self.cron)
 
     def connect(self, disk: Disk) -> None:
-        """Set the disk to save to and load from."""
+        """Set the disk to save to."""
         self.disk = disk
 
     @property
     def functions(self) -> Functions:
-        """The function libraries, which are saved and loaded with the data."""
+        """The function libraries, which are saved with the data."""
         return self._functions()
 
     def reset_stats(self) -> None:
@@ -147,6 +138,11 @@ class Saver:
     def in_progress(self) -> bool:
         """Whether a child is creating a snapshot, for the RDB file or for diskless replication."""
         return self.child.purpose in ("rdb", "sync")
+
+    @property
+    def uses_checksums(self) -> bool:
+        """Whether RDB files get a checksum (rdbchecksum)."""
+        return self.engine.config.rdbchecksum
 
     def on_child_exit(self) -> None:
         """Record the duration and copy-on-write size of a snapshot child that has just exited."""
@@ -242,7 +238,7 @@ class Saver:
         Otherwise a restart would restore the deleted keys. A FLUSHALL replayed from the AOF is
         ignored, because the commands that follow it add data again.
         """
-        if self.loading is not None:
+        if self.engine.loading:
             return
         if self.in_progress:
             self.child.kill()
@@ -265,23 +261,23 @@ class Saver:
         with contextlib.suppress(OSError):
             file.disk.remove(file.name)
 
-    def prepare_exit(
-        self, *, save: bool = False, nosave: bool = False, force: bool = False
-    ) -> None:
-        """Prepare for SHUTDOWN: kill the child, flush the AOF and write a final snapshot.
+    def abandon_background_save(self) -> None:
+        """Kill the background save, if any, and delete its temporary file, before an exit."""
+        if self.running is not None:
+            self.engine.log("warning", "There is a child saving an .rdb. Killing it!")
+            self.kill_child()
+            with contextlib.suppress(OSError):
+                self.running.file.disk.remove(_temporary(self.running.process_id))
+
+    def save_before_exit(self, *, save: bool, nosave: bool, force: bool) -> None:
+        """Write the final snapshot of a SHUTDOWN.
 
         The snapshot is written if ``save`` is set or save points are configured, unless ``nosave``
         is set. A failure raises Error, so that the server keeps running; with ``force`` it is only
         logged.
         """
         log = self.engine.log
-        if self.running is not None:
-            log("warning", "There is a child saving an .rdb. Killing it!")
-            self.kill_child()
-            with contextlib.suppress(OSError):
-                self.running.file.disk.remove(_temporary(self.running.process_id))
-        self.aof.prepare_exit(force=force)
-        if self.loading is not None or nosave or not (save or self.engine.config.save):
+        if self.engine.loading or nosave or not (save or self.engine.config.save):
             return
         if self.disk is None and not save:
             return
@@ -331,7 +327,7 @@ class Saver:
         report: Report,
         *,
         aof_base: bool = False,
-        parts: Collection[str] = ALL,
+        parts: Collection[SnapshotPart] = ALL,
         copy: Snapshot | None = None,
     ) -> Iterator[bytes]:
         """Yield an RDB snapshot in chunks, reporting progress and applying rdb-key-save-delay.
@@ -400,21 +396,13 @@ class Saver:
 
     # Save points and child exit
 
-    def cron(self) -> None:
-        """Start a child if one is due.
-
-        Only one runs at a time, so the order matters. It is that of Redis: a scheduled AOF rewrite,
-        a save point, an automatic AOF rewrite, a scheduled save.
-        """
-        if self.loading is not None or self.disk is None or self.child.purpose:
-            return
-        self.aof.rewriter.start_if_scheduled()
-        self._check_save_points()
-        self.aof.rewriter.start_if_needed()
+    def start_if_scheduled(self) -> None:
+        """Start the background save that was scheduled for later, if it may start now."""
         if self.scheduled and self._may_try() and self.start():
             self.scheduled = False
 
-    def _check_save_points(self) -> None:
+    def check_save_points(self) -> None:
+        """Start a background save if a save point has been reached."""
         changes = self.changes
         age_s = self._whole_seconds_since(self._saved_ms)
         for point in self.engine.config.save:
@@ -464,11 +452,6 @@ class Saver:
     # Refusing writes
 
     @property
-    def uses_checksums(self) -> bool:
-        """Whether RDB files get a checksum, and whether it is verified (rdbchecksum)."""
-        return self.engine.config.rdbchecksum
-
-    @property
     def denies_writes(self) -> bool:
         """Whether writes are refused because the last save failed (stop-writes-on-bgsave-error)."""
         config = self.engine.config
@@ -481,114 +464,6 @@ class Saver:
 
     def _apply_gate(self) -> None:
         self.engine.set_gate(GateOrder.SNAPSHOT, rdb_save_failed, wanted=self.denies_writes)
-
-    # Loading
-
-    def begin_loading(self) -> bool:
-        """Start loading at startup. Return False if there is nothing to load. Raises LoadError.
-
-        If appendonly is set, only the AOF is loaded and any RDB file is ignored. The caller then
-        calls ``load_slice`` until it returns None. Meanwhile, clients receive -LOADING.
-        """
-        disk = self._need_disk()
-        if disk.sub(RAFT_FOLDER).exists("log"):
-            raise LoadError(
-                f"{disk.folder} belongs to a member of a Raft group. Start it with raft-nodes, or "
-                "use another dir. To leave the group with its data, run SAVE on it and copy the "
-                "RDB file."
-            )
-        aof = self.aof
-        aof.prepare()
-        if self.engine.config.appendonly:
-            loading = aof.begin_loading()
-            if loading is None:
-                aof.open()
-                return False
-            self.set_loading(loading)
-            return True
-        name = self.engine.config.dbfilename
-        try:
-            file = disk.open(name)
-        except FileNotFoundError:
-            return False
-        except OSError as error:
-            raise LoadError(
-                f"Fatal error: can't open the RDB file {name} for reading: {error.strerror}"
-            ) from error
-        self.set_loading(Loading(self, file))
-        return True
-
-    def set_loading(self, loading: Loading | AofLoading | None) -> None:
-        """Enter the loading state for the given load, or leave it if ``loading`` is None."""
-        if self.loading is not None and self.loading is not loading:
-            self.loading.close()
-        self.loading = loading
-        self.engine.loading = loading is not None
-        self.engine.refresh_all()
-
-    def load_slice(self) -> float | None:
-        """Load one time slice. Return the seconds to wait before the next, or None at the end.
-
-        Raises LoadError and leaves the loading state if the file cannot be loaded.
-        """
-        loading = self.loading
-        assert loading is not None
-        try:
-            pause_s = loading.step()
-            if pause_s is None and isinstance(loading, Loading):
-                dataset = self.install_dataset(loading)
-                for job in self.on_loaded:
-                    job(dataset)
-        except LoadError:
-            self.set_loading(None)
-            raise
-        if pause_s is None:
-            self.set_loading(None)
-            elapsed_s = (self.engine.clock_ns() - loading.start_ns) / 1e9
-            source = "disk" if isinstance(loading, Loading) else "append only file"
-            self.engine.log("notice", f"DB loaded from {source}: {elapsed_s:.3f} seconds")
-            if isinstance(loading, AofLoading):
-                self.keys_loaded = loading.keys_loaded
-                self.keys_expired = loading.keys_expired
-                self.aof.loaded(loading)
-                self.aof.open()
-        return pause_s
-
-    def install_dataset(
-        self,
-        loading: Loading,
-        *,
-        flush: bool = True,
-        merge: bool = False,
-        lazily: bool = False,
-        commit: Callable[[], None] = lambda: None,
-    ) -> Dataset:
-        """Replace the dataset with a completely read RDB file, and return the loaded dataset.
-
-        Without ``flush``, add to the existing data instead; ``merge`` then allows overwriting
-        existing keys. With ``lazily``, free the old data incrementally. ``commit`` is called after
-        validation and before the data changes; if it raises, nothing is changed. Raises LoadError.
-        """
-        restore_functions = self.functions.undo()
-        dataset = loading.finish(flush=flush, merge=merge)  # this installs the function libraries
-        try:
-            commit()
-        except BaseException:
-            restore_functions()
-            raise
-        with self.engine.replacing_data():
-            if flush:
-                if lazily:
-                    for db in self.engine.ks.dbs:
-                        self.engine.lazyfree.add_database(db.data, db.tables())
-                dataset.install(self.engine.ks)
-            else:
-                dataset.merge(self.engine.ks)
-        self.indexes.restore(dataset.indexes)
-        self.keys_loaded = dataset.keys
-        self.keys_expired = dataset.expired
-        log_summary(self.engine, dataset)
-        return dataset
 
 
 def _temporary(process_id: int) -> str:

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
 
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
+    from pyredis.persistence.aof.manager import AofManager
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
     from pyredis.replication.attached_replica import AttachedReplica
@@ -71,10 +72,13 @@ WRITE_REFUSAL: Final = (
 class StartupGuard:
     """The check that refuses full synchronizations from a node that started empty."""
 
-    def __init__(self, engine: Engine, saver: Saver, history: ReplicationHistory) -> None:
+    def __init__(
+        self, engine: Engine, saver: Saver, aof: AofManager, history: ReplicationHistory
+    ) -> None:
         self._engine = engine
         self._config = engine.config
         self._saver = saver
+        self._aof = aof
         self._history = history
         self._empty = False  # started empty, and no write since
         self._replicas_known = 0  # the number in the file
@@ -89,7 +93,7 @@ class StartupGuard:
         engine, disk = self._engine, self._saver.disk
         # A node that has lost its files creates a new AOF. One that has been rewritten is older, so
         # it lacks keys only because they were deleted.
-        has_kept_aof = self._config.appendonly and self._saver.aof.files.manifest.base_seq > 1
+        has_kept_aof = self._config.appendonly and self._aof.files.manifest.base_seq > 1
         self._empty = not has_kept_aof
         if disk is not None and disk.exists(MARKER_NAME):
             self._replicas_known = max(1, disk.size(MARKER_NAME) // len(_MARKER_LINE))

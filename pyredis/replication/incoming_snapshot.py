@@ -24,6 +24,7 @@ from pyredis.persistence.saver import RdbFile
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Output
+    from pyredis.persistence.loader import DataLoader
     from pyredis.persistence.rdb.dataset import Dataset
     from pyredis.persistence.saver import Saver
 
@@ -55,13 +56,14 @@ class IncomingSnapshot:
     Pass its bytes to ``receive``, call ``end``, then call ``step`` until it returns the dataset.
     """
 
-    def __init__(self, saver: Saver, size: int, *, same_history: bool) -> None:
+    def __init__(self, saver: Saver, loader: DataLoader, size: int, *, same_history: bool) -> None:
         """Prepare to receive ``size`` bytes. Raises IncomingSnapshotError.
 
         ``same_history`` means that the current dataset is an earlier state of the incoming one.
         """
         engine = self._engine = saver.engine
         self._saver = saver
+        self._loader = loader
         self.size = size  # -1 if the primary does not know
         self.received_bytes = 0
         self.is_swapdb = engine.config.repl_diskless_load == "swapdb"
@@ -83,10 +85,10 @@ class IncomingSnapshot:
     def _begin_direct(self) -> None:
         engine = self._engine
         engine.log("notice", "MASTER <-> REPLICA sync: Loading DB in memory")
-        self.loading = Loading(self._saver)
+        self.loading = Loading(self._loader)
         self.loading.total_bytes = max(0, self.size)
         if not self.is_async_loading:
-            self._saver.set_loading(self.loading)
+            self._loader.set_loading(self.loading)
 
     def _begin_file(self) -> None:
         engine, disk = self._engine, self._saver.disk
@@ -143,10 +145,9 @@ class IncomingSnapshot:
         self._is_complete = True
         if self.loading is not None:
             return
-        saver = self._saver
         assert self._output is not None
         assert self._disk is not None
-        saver.kill_child()  # what it saves is about to be replaced
+        self._saver.kill_child()  # what it saves is about to be replaced
         try:
             output, self._output = self._output, None
             with contextlib.closing(output):
@@ -160,8 +161,8 @@ class IncomingSnapshot:
                 f"{error.strerror}"
             ) from error
         self._engine.log("notice", "MASTER <-> REPLICA sync: Loading DB in memory")
-        self.loading = Loading(saver, file)
-        saver.set_loading(self.loading)
+        self.loading = Loading(self._loader, file)
+        self._loader.set_loading(self.loading)
 
     def step(self) -> Dataset | None:
         """Load for a few milliseconds. Return the dataset once it is installed, otherwise None.
@@ -171,13 +172,12 @@ class IncomingSnapshot:
         loading = self.loading
         if loading is None or not self._is_complete:
             return None
-        saver = self._saver
         try:
             pause_s = None if self.direct else loading.step()
             if pause_s is not None:
                 self._next_ms = self._engine.monotonic_ms + round(pause_s * 1000)
                 return None
-            return saver.install_dataset(
+            return self._loader.install_dataset(
                 loading,
                 lazily=self._engine.config.replica_lazy_flush,
                 commit=lambda: None if self.direct else self._keep_file(),
@@ -209,13 +209,12 @@ class IncomingSnapshot:
 
     def close(self) -> None:
         """Release the loader and remove temporary files, after success or failure."""
-        saver = self._saver
-        if self.loading is not None and saver.loading is self.loading:
-            saver.set_loading(None)
+        if self.loading is not None and self._loader.loading is self.loading:
+            self._loader.set_loading(None)
         elif self.loading is not None:
             self.loading.close()
         if self._rdb_file is not None:
-            saver.remove_sync_file("obtained from the master", self._rdb_file)
+            self._saver.remove_sync_file("obtained from the master", self._rdb_file)
         self.loading = None
         if self._output is not None:
             with contextlib.suppress(OSError):

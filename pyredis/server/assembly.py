@@ -97,6 +97,7 @@ def connect_storage(node: DataNode, ports: Ports) -> None:
     """Give a data node its disk and child processes; enable CONFIG REWRITE if it has a file."""
     node.child.connect(ports.children)
     node.saver.connect(ports.disk)
+    node.loader.connect(ports.disk)
     node.aof.connect(ports.disk)
     if (path := ports.config_path) is not None:
         config, users = node.engine.config, node.acl.config_lines
@@ -130,8 +131,8 @@ def load_and_start(node: Node) -> None:
     """
     if isinstance(node, DataNode):
         try:
-            if node.saver.begin_loading():
-                while node.saver.load_slice() is not None:
+            if node.loader.begin_loading():
+                while node.loader.load_slice() is not None:
                     pass
         except LoadError as error:
             raise StartError(str(error)) from error

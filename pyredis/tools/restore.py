@@ -20,8 +20,8 @@ from pyredis.base.printing import echo
 from pyredis.base.system import files
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.kinds import Members
+from pyredis.persistence.loader import RAFT_FOLDER
 from pyredis.persistence.loading import LoadError
-from pyredis.persistence.saver import RAFT_FOLDER
 from pyredis.persistence.store import StoreError
 from pyredis.raft.server import bootstrap
 from pyredis.raft.server.links import host_and_port

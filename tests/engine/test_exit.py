@@ -183,10 +183,10 @@ def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
     shell._poller.add(connection.fd)
 
     def fail() -> None:
-        server.node.saver.set_loading(None)
+        server.node.loader.set_loading(None)
         raise LoadError("damaged")
 
-    server.node.saver.begin_loading = fail  # type: ignore[assignment, method-assign]
+    server.node.loader.begin_loading = fail  # type: ignore[assignment, method-assign]
     theirs.sendall(encode_command([b"SET", b"lock", b"mine", b"NX"]))
     loop.call_soon(
         load_data, loop, shell, server.node, lambda level, text: None, lambda: statuses.append(-1)

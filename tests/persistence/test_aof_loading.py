@@ -219,7 +219,7 @@ def about_to_load(data: bytes, clock: TickingClock | None = None, **settings: An
     server = SimServer(SimDisk(), clock, appendonly="no", **settings)
     put(server.disk, "appendonly.aof", data)
     server.engine.config.appendonly = True
-    assert server.node.saver.begin_loading()
+    assert server.node.loader.begin_loading()
     return server
 
 
@@ -228,22 +228,22 @@ def about_to_load(data: bytes, clock: TickingClock | None = None, **settings: An
 )
 def test_key_load_delay_is_gathered_into_pauses(delay_us: int, pauses_s: list[float]) -> None:
     server = about_to_load(INCR * 4, key_load_delay=delay_us)
-    assert list(iter(server.node.saver.load_slice, None)) == pauses_s
+    assert list(iter(server.node.loader.load_slice, None)) == pauses_s
     assert server("GET", "a") == b"4"
 
 
 def test_a_slice_ends_when_its_time_is_over() -> None:
     server = about_to_load(SET_A, TickingClock(step_us=10_000), key_load_delay=1)
-    assert server.node.saver.load_slice() is not None
+    assert server.node.loader.load_slice() is not None
     assert not server.engine.ks.dbs[0].data
 
 
 def test_a_base_is_loaded_in_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pyredis.persistence.aof.loading._CHUNK_BYTES", 16)
     base = SimServer(SimDisk()).disk.files()[FOLDER + "appendonly.aof.1.base.rdb"]
-    assert about_to_load(base).node.saver.load_slice() is None
+    assert about_to_load(base).node.loader.load_slice() is None
     server = about_to_load(base, TickingClock(step_us=10_000))
-    assert server.node.saver.load_slice() == 0
+    assert server.node.loader.load_slice() == 0
     assert info(server, "loading_loaded_bytes") == "32"
 
 
@@ -251,7 +251,7 @@ def test_info_reports_the_progress_of_a_replay(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr("pyredis.persistence.aof.loading._CHUNK_BYTES", len(INCR))
     server = about_to_load(INCR * 4, key_load_delay=10_000)
     server.clock.advance(5000)
-    server.node.saver.load_slice()
+    server.node.loader.load_slice()
     assert server.log[-1] == "Loading DB: 25.0%, 1 keys, 0.0 MB/s"
     expected = {
         "loading_start_time": "1700000000",

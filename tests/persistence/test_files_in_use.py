@@ -146,11 +146,11 @@ def test_debug_waits_until_all_data_are_loaded(words: str) -> None:
     server = loading_server()
     server.engine.config.enable_debug_command = "yes"
     before = server.disk.files()["dump.rdb"]
-    saver = server.node.saver
-    assert saver.begin_loading()
+    loader = server.node.loader
+    assert loader.begin_loading()
     assert server("DEBUG", *words.split()) == LOADING
     assert server("DEBUG", "SET-ACTIVE-EXPIRE", "1") == b"OK"
-    while saver.load_slice() is not None:
+    while loader.load_slice() is not None:
         pass
     assert server.disk.files()["dump.rdb"] == before
     assert server("DBSIZE") == 20_003

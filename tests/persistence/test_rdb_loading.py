@@ -19,7 +19,7 @@ EXPIRED_KEY = b"\xfc" + bytes(8) + KEY
 def opened(data: bytes, server: Server) -> Server:
     """Let the server open an RDB file with this content, without reading it yet."""
     put(server.disk, "dump.rdb", data)
-    assert server.node.saver.begin_loading()
+    assert server.node.loader.begin_loading()
     return server
 
 
@@ -27,7 +27,7 @@ def opened(data: bytes, server: Server) -> Server:
 def test_only_a_replica_keeps_expired_keys(role: str, keys: int) -> None:
     server = Server()
     server.engine.role = role
-    opened(file(EXPIRED_KEY), server).node.saver.load_slice()
+    opened(file(EXPIRED_KEY), server).node.loader.load_slice()
     assert server("DBSIZE") == keys
 
 
@@ -35,13 +35,13 @@ def test_only_a_replica_keeps_expired_keys(role: str, keys: int) -> None:
 def test_the_checksum_can_be_ignored(rdbchecksum: str, is_skipped: bool) -> None:
     server = Server(rdbchecksum=rdbchecksum)
     server.engine.switches.checksums_ignored = is_skipped
-    opened(file(KEY)[:-8] + b"nonsense", server).node.saver.load_slice()
+    opened(file(KEY)[:-8] + b"nonsense", server).node.loader.load_slice()
     assert server("GET", "a") == b"v"
 
 
 def test_the_file_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(SimInput, "close", close := Mock())
-    opened(file(KEY), Server()).node.saver.load_slice()
+    opened(file(KEY), Server()).node.loader.load_slice()
     close.assert_called_once()
 
 
@@ -49,13 +49,13 @@ def test_a_slice_ends_when_its_time_is_over() -> None:
     server = opened(file(KEY), Server(clock=TickingClock(step_us=10_000)))
     assert server.info("loading_start_time") == "1700000000"
     assert server.info("loading_loaded_bytes") == "0"
-    assert server.node.saver.load_slice() == 0
+    assert server.node.loader.load_slice() == 0
 
 
 def test_nothing_is_saved_over_a_file_that_is_being_loaded() -> None:
     server = opened(file(KEY), Server(save="1 0"))
     server.tick(2000)
-    server.node.saver.prepare_exit(save=True)
+    server.node.persist_before_exit(save=True)
     assert server.disk.files() == {"dump.rdb": file(KEY)}
 
 
@@ -70,7 +70,7 @@ def test_nothing_is_saved_over_a_file_that_is_being_loaded() -> None:
 )
 def test_metadata_are_logged_once(name: bytes, value: bytes, line: str) -> None:
     server = Server()
-    loading = Loading(server.node.saver)
+    loading = Loading(server.node.loader)
     for byte in file(b"\xfa" + string(name) + string(value)):
         loading.feed(bytes([byte]))
     loading.finish()
@@ -81,17 +81,17 @@ def test_metadata_are_logged_once(name: bytes, value: bytes, line: str) -> None:
     "record", [KEY, b"\xf5" + string(LIBRARY.encode())], ids=["key", "library"]
 )
 def test_adding_what_exists_needs_a_merge(record: bytes) -> None:
-    saver = opened(file(record), Server()).node.saver
-    saver.load_slice()
-    loading = Loading(saver)
+    loader = opened(file(record), Server()).node.loader
+    loader.load_slice()
+    loading = Loading(loader)
     loading.feed(file(record))
     with pytest.raises(LoadError, match=r"duplicated key a|already exists"):
-        saver.install_dataset(loading, flush=False)
-    saver.install_dataset(loading, flush=False, merge=True)
+        loader.install_dataset(loading, flush=False)
+    loader.install_dataset(loading, flush=False, merge=True)
 
 
 def test_a_file_without_libraries_removes_the_existing_ones() -> None:
     server = Server()
     server("FUNCTION", "LOAD", LIBRARY)
-    opened(file(KEY), server).node.saver.load_slice()
+    opened(file(KEY), server).node.loader.load_slice()
     assert server("FUNCTION", "LIST") == []

@@ -385,9 +385,9 @@ def test_failed_load_changes_nothing(damage: Any, phrase: str) -> None:
 def test_name_in_the_file_does_not_change_the_kind_of_error(server: Server, module: str) -> None:
     record = bytes([MODULE]) + b"\x01k" + encode_length(module_id_of(module, 1))
     put(server.disk, "dump.rdb", b"REDIS0011" + record)
-    server.node.saver.begin_loading()
+    server.node.loader.begin_loading()
     with pytest.raises(LoadError, match=r"^Internal error in RDB") as raised:
-        server.node.saver.load_slice()
+        server.node.loader.load_slice()
     assert module in raised.value.content_error
     assert raised.value.is_permanent
 
@@ -420,12 +420,12 @@ def test_lru_and_lfu_metadata_survive_a_reload(policy: str, question: str) -> No
 
 def test_loading_proceeds_in_slices_and_answers_clients() -> None:
     server = loading_server()
-    saver = server.node.saver
+    loader = server.node.loader
     blocked = server.client.another()
     blocked("MULTI")
     blocked("GET", "a")
-    assert saver.begin_loading()
-    assert saver.load_slice() == 0.0
+    assert loader.begin_loading()
+    assert loader.load_slice() == 0.0
     assert server("GET", "a") == b"LOADING Redis is loading the dataset in memory"
     assert blocked("EXEC").startswith(b"EXECABORT Transaction discarded because of: LOADING")
     assert server.client.another()("SAVE").startswith(b"LOADING ")
@@ -437,7 +437,7 @@ def test_loading_proceeds_in_slices_and_answers_clients() -> None:
     assert server.info("loading_eta_seconds") == "1"
     server.tick(2000)
     assert int(server.info("loading_eta_seconds")) > 1
-    while saver.load_slice() is not None:
+    while loader.load_slice() is not None:
         pass
     assert server.info("loading") == "0"
     assert server("DBSIZE") == 20_003
@@ -449,36 +449,36 @@ def test_loading_proceeds_in_slices_and_answers_clients() -> None:
 
 def test_long_load_logs_its_progress() -> None:
     server = loading_server()
-    saver = server.node.saver
-    saver.begin_loading()
-    saver.load_slice()
+    loader = server.node.loader
+    loader.begin_loading()
+    loader.load_slice()
     server.client.clock.advance(6000)
-    saver.load_slice()
+    loader.load_slice()
     assert any(line.startswith("Loading DB: ") and "MB/s" in line for line in server.log)
 
 
 def test_missing_file_is_accepted_and_a_bad_file_is_an_error(server: Server) -> None:
-    saver = server.node.saver
-    assert not saver.begin_loading()
+    loader = server.node.loader
+    assert not loader.begin_loading()
     server.disk.faults["open"] = errno.EACCES
     with pytest.raises(LoadError, match=r"can.t open the RDB file"):
-        saver.begin_loading()
+        loader.begin_loading()
     server.disk.faults.clear()
     put(server.disk, "dump.rdb", b"nonsense that is no file of ours")
-    saver.begin_loading()
+    loader.begin_loading()
     with pytest.raises(LoadError, match="Wrong signature"):
-        saver.load_slice()
+        loader.load_slice()
     assert server("PING") == b"PONG"
 
 
 def test_key_load_delay_slows_down_loading() -> None:
     server = loading_server()
     server.engine.config.key_load_delay = 100
-    saver = server.node.saver
-    saver.begin_loading()
-    pause_s = saver.load_slice()
-    assert saver.loading is not None
-    assert pause_s == pytest.approx(saver.loading.keys * 100 / 1e6)
+    loader = server.node.loader
+    loader.begin_loading()
+    pause_s = loader.load_slice()
+    assert loader.loading is not None
+    assert pause_s == pytest.approx(loader.loading.keys * 100 / 1e6)
 
 
 # Real children

@@ -216,7 +216,7 @@ def test_keys_that_expired_during_a_restart_are_deleted_on_replicas() -> None:
     for number in range(20):
         primary("SET", f"k{number}", "v", "PX", 3000)
         primary("SET", f"keep{number}", "v")
-    primary.batch(lambda: primary.node.saver.prepare_exit(save=True))
+    primary.batch(lambda: primary.node.persist_before_exit(save=True))
     primary.kill()
     group.wait(5000)
     primary.boot()
@@ -232,7 +232,7 @@ def test_expired_keys_overflowing_the_backlog_force_a_full_sync() -> None:
     for number in range(1200):
         primary("SET", f"k{number}", "v", "PX", 60_000)
     group.wait_for_links()
-    primary.batch(lambda: primary.node.saver.prepare_exit(save=True))
+    primary.batch(lambda: primary.node.persist_before_exit(save=True))
     primary.kill()
     group.wait(60_000)
     primary.boot()

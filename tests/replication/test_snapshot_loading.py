@@ -156,7 +156,7 @@ def test_info_shows_the_progress_of_the_transfer() -> None:
 
 def test_an_incoming_file_is_synced_after_every_8_megabytes() -> None:
     replica = Group().add("replica")
-    snapshot = IncomingSnapshot(replica.node.saver, -1, same_history=False)
+    snapshot = IncomingSnapshot(replica.node.saver, replica.node.loader, -1, same_history=False)
     for _ in range(2):
         snapshot.receive(bytes((8 << 20) - 1))
         assert not replica.disk.pending
@@ -371,9 +371,10 @@ def test_failure_to_keep_the_snapshot_file_preserves_the_old_functions() -> None
 
 
 def test_closing_a_snapshot_does_not_end_another_load() -> None:
-    saver = Group().add("replica", repl_diskless_load="swapdb").node.saver
-    snapshot = IncomingSnapshot(saver, 100, same_history=True)
-    other = Loading(saver)
-    saver.set_loading(other)
+    node = Group().add("replica", repl_diskless_load="swapdb").node
+    loader = node.loader
+    snapshot = IncomingSnapshot(node.saver, loader, 100, same_history=True)
+    other = Loading(loader)
+    loader.set_loading(other)
     snapshot.close()
-    assert saver.loading is other
+    assert loader.loading is other

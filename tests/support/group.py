@@ -172,7 +172,7 @@ class Member:
 
     def restart(self, **settings: Any) -> None:
         """Run SHUTDOWN SAVE and start again, optionally with other settings."""
-        self.batch(lambda: self.node.saver.prepare_exit(save=True))
+        self.batch(lambda: self.node.persist_before_exit(save=True))
         self.kill()
         self.settings |= settings
         self.boot()

@@ -51,12 +51,13 @@ class SimServer:
         self.node = DataNode(self.engine)
         self.node.child.connect(self.children)
         self.node.saver.connect(disk)
+        self.node.loader.connect(disk)
         self.node.aof.connect(disk)
         self.engine.begin_batch()
-        saver = self.node.saver
-        if saver.begin_loading():
+        loader = self.node.loader
+        if loader.begin_loading():
             before(EngineClient(self.node, self.clock))
-            while saver.load_slice() is not None:
+            while loader.load_slice() is not None:
                 pass
         self.client = EngineClient(self.node, self.clock)
 

@@ -98,7 +98,7 @@ def debug(ctx: DataContext, name: bytes, *args: bytes) -> Reply:
     """Provides tools for testing; see DEBUG HELP."""
     if not allowed(ctx.config.enable_debug_command, ctx):
         raise Error(_NOT_ALLOWED)
-    if name.upper() in _NOT_LOADING and ctx.node.saver.loading is not None:
+    if name.upper() in _NOT_LOADING and ctx.node.loader.loading is not None:
         raise Error(LOADING)
     sub = _SUBCOMMANDS.get(name.upper())
     if sub is None or not sub.args_min <= len(args) <= sub.args_max:
@@ -179,7 +179,7 @@ def _restart(ctx: DataContext, delay: bytes = b"0") -> Reply:
             )
             raise Error("ERR failed to restart the server. Check server logs.") from error
     try:
-        ctx.node.saver.prepare_exit()
+        ctx.node.persist_before_exit()
     except Error as error:
         engine.log("warning", "Can't restart: error preparing for shutdown")
         raise Error("ERR failed to restart the server. Check server logs.") from error

@@ -13,6 +13,7 @@ from typing import Final, Protocol
 from pyredis.commands.args import INT64_MAX, canonical_integer, integer, integer_in, syntax_error
 from pyredis.engine.context import Context
 from pyredis.node.context import DataContext
+from pyredis.persistence.saver import SnapshotPart
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup
@@ -219,7 +220,7 @@ def _announced_host(value: bytes) -> str:
     return _text(value)
 
 
-def _snapshot_parts(value: bytes) -> frozenset[str]:
+def _snapshot_parts(value: bytes) -> frozenset[SnapshotPart]:
     try:
         parts = split_args(value)
     except ValueError:
@@ -227,7 +228,7 @@ def _snapshot_parts(value: bytes) -> frozenset[str]:
     for part in parts:
         if part.lower() != b"functions":
             raise Error(b"ERR Unsupported rdb-filter-only option: %b" % part)
-    return frozenset(part.decode().lower() for part in parts)
+    return frozenset(["functions"] if parts else [])
 
 
 @command(

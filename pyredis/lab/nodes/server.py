@@ -127,7 +127,7 @@ class DataProgram(EngineProgram):
         node = self._node
         node.listen(self.config.port)
         try:
-            if self.parts.saver.begin_loading():
+            if self.parts.loader.begin_loading():
                 self._load_after(node.rng.randrange(1000, 20_000))
             else:
                 self._ready()
@@ -138,11 +138,11 @@ class DataProgram(EngineProgram):
         self._node.world.after(delay_us, self._node.later, self._load)
 
     def _load(self) -> None:
-        saver = self.parts.saver
-        if self._has_ended or self.engine.exit_status is not None or saver.loading is None:
+        loader = self.parts.loader
+        if self._has_ended or self.engine.exit_status is not None or loader.loading is None:
             return  # it may have been stopped meanwhile
         try:
-            pause_s = saver.load_slice()
+            pause_s = loader.load_slice()
         except LoadError as error:
             self._cannot_load(error)
             return
@@ -228,6 +228,6 @@ def load_files(node: SimDataNode) -> Iterator[Engine]:
         scratch = SimDataNode(world, SimNetwork(world, trace), trace, node.name, 1, directives)
         scratch.disk.copy_files(node.disk)
         scratch.boot()
-        while scratch.state is ProcessState.UP and scratch.parts.saver.loading is not None:
+        while scratch.state is ProcessState.UP and scratch.parts.loader.loading is not None:
             world.run(world.now_us + US_PER_S // 10)
         yield scratch.engine

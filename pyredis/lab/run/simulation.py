@@ -422,7 +422,7 @@ class Simulation:
     def digest(self, node: str) -> str:
         """Return the hex digest of a node's data set, or "" if the node is down or loading."""
         each = self.nodes[node]
-        if each.state is ProcessState.DOWN or each.parts.saver.loading is not None:
+        if each.state is ProcessState.DOWN or each.parts.loader.loading is not None:
             return ""
         ks = each.engine.ks
         keys = sum(len(db.data) for db in ks.dbs)

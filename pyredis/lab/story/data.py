@@ -49,7 +49,7 @@ class DataSampler:
         """Yield the name and the data of each node that has changed since its last sample."""
         for node in nodes:
             parts = node.parts
-            if parts.saver.loading is not None:
+            if parts.loader.loading is not None:
                 continue  # its writes are neither there nor lost
             if isinstance(parts, ClusterNode):
                 self._moved.update(parts.service.cluster.migrating)

@@ -48,7 +48,7 @@ from pyredis.persistence.rdb.format import SIGNATURES
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Input
     from pyredis.engine.engine import Engine
-    from pyredis.persistence.saver import Saver
+    from pyredis.persistence.loader import DataLoader
 
 _CHUNK_BYTES: Final = 1 << 18
 _HOT_BYTES: Final = 1 << 15
@@ -70,10 +70,10 @@ class AofFormatError(AofError):
 class AofLoading:
     """An AOF load in progress. Call ``step`` until it returns None."""
 
-    def __init__(self, saver: Saver, disk: Disk, manifest: Manifest) -> None:
+    def __init__(self, loader: DataLoader, disk: Disk, manifest: Manifest) -> None:
         """Prepare to load the files in ``manifest``. Raises AofError if one is missing."""
-        engine = self._engine = saver.engine
-        self.saver = saver
+        engine = self._engine = loader.engine
+        self.loader = loader
         self._disk = disk
         self._parts = list(manifest.parts)
         self.sizes: dict[str, int] = {}
@@ -243,7 +243,7 @@ class _FileReplay:
             engine.log("notice", "Reading RDB preamble from AOF file...")
         else:
             engine.log("notice", "Reading RDB base file on AOF loading...")
-        rdb = Loading(loading.saver, keeps_expired=True)
+        rdb = Loading(loading.loader, keeps_expired=True)
         try:
             rdb.feed(self._data)
             while not rdb.done:
@@ -262,7 +262,7 @@ class _FileReplay:
                 f"{error}\nError reading the RDB {what} {self._name}, AOF loading aborted"
             ) from error
         dataset.install(engine.ks)
-        loading.saver.indexes.restore(dataset.indexes)
+        loading.loader.indexes.restore(dataset.indexes)
         loading.keys_loaded = dataset.keys
         loading.keys_expired = dataset.expired
         log_summary(engine, dataset)

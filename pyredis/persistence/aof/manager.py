@@ -38,6 +38,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.persistence.aof.position import Position
+    from pyredis.persistence.loader import DataLoader
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
 
@@ -136,15 +137,15 @@ class AofManager:
         """Read the manifest, even if the AOF is off: it may be enabled later. Raises AofError."""
         self.files.read()
 
-    def begin_loading(self) -> AofLoading | None:
-        """Return a loader for the AOF, or None if there is nothing to load. Raises AofError."""
+    def begin_loading(self, loader: DataLoader) -> AofLoading | None:
+        """Start to load the AOF, or return None if there is nothing to load. Raises AofError."""
         folder = self.files.folder
         if folder is None:
             return None
         self.files.upgrade_legacy_file()
         if self.files.manifest.empty:
             return None
-        return AofLoading(self.saver, folder, self.files.manifest)
+        return AofLoading(loader, folder, self.files.manifest)
 
     def loaded(self, loading: AofLoading) -> None:
         """Record the file sizes and the position found by a completed AOF load."""

@@ -67,10 +67,10 @@ def load_rdb(file: Input, config: Config, clock: Clock) -> Source:
     """Load an RDB file. The first leader will delete its expired keys. Raises LoadError."""
     warnings: list[str] = []
     node = DataNode(_new_engine(config, clock, warnings))
-    loading = Loading(node.saver, file, keeps_expired=True)
+    loading = Loading(node.loader, file, keeps_expired=True)
     while loading.step() is not None:
         pass
-    written = node.saver.install_dataset(loading).aux.get(b"ctime", b"")
+    written = node.loader.install_dataset(loading).aux.get(b"ctime", b"")
     if loading.rest or file.read(1):
         raise LoadError("more data follows the snapshot, as in an append-only file")
     return Source(node, tuple(warnings), int(written) if written.isdigit() else None)

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import ChildEnd, Report
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
+    from pyredis.persistence.loader import DataLoader
     from pyredis.persistence.saver import Saver
     from pyredis.persistence.snapshot import Snapshot
     from pyredis.protocol.resp import Error
@@ -92,9 +93,10 @@ class Effects:
 class Dataset:
     """The link between the log and the engine's data."""
 
-    def __init__(self, saver: Saver, storage: Storage) -> None:
+    def __init__(self, saver: Saver, loader: DataLoader, storage: Storage) -> None:
         self._engine = saver.engine
         self._saver = saver
+        self._loader = loader
         self._storage = storage
         self._log = storage.log
         self._stream = IncomingStream(self._engine)
@@ -129,16 +131,16 @@ class Dataset:
         if log.snapshot_index:
             try:
                 self._loading = Loading(
-                    self._saver, self._storage.open_snapshot(), keeps_expired=True
+                    self._loader, self._storage.open_snapshot(), keeps_expired=True
                 )
             except OSError as error:
                 self.stop(f"cannot open its snapshot: {error.strerror}")
-            self._saver.set_loading(self._loading)
+            self._loader.set_loading(self._loading)
         elif engine.ks.dirty:  # Every change counts there, also that of a function.
             with engine.replacing_data():
                 for db in engine.ks.dbs:
                     db.clear()
-            self._saver.functions.put_all([], Policy.FLUSH)
+            self._loader.functions.put_all([], Policy.FLUSH)
 
     def advance(self, commit_index: int) -> None:
         """Load the snapshot, and apply the entries up to an index, for a share of the batch."""
@@ -170,7 +172,7 @@ class Dataset:
                 self._engine.host.sleep(pause_s)  # for key-load-delay
             if pause_s is not None:
                 return False
-            loaded = self._saver.install_dataset(loading)
+            loaded = self._loader.install_dataset(loading)
         except LoadError as error:
             self.stop(f"cannot load its snapshot: {' '.join(str(error).splitlines())}")
             return False
@@ -180,7 +182,7 @@ class Dataset:
             self.stop(f"cannot load a part of its snapshot: {skipped}")
             return False
         self._loading = None
-        self._saver.set_loading(None)
+        self._loader.set_loading(None)
         return True
 
     def _apply(self, command: bytes) -> None:

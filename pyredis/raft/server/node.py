@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.node.context import DataContext
 from pyredis.node.info import Section, lines_of
 from pyredis.node.node import DataNode
-from pyredis.persistence.saver import RAFT_FOLDER, Saver
+from pyredis.persistence.loader import RAFT_FOLDER, DataLoader
+from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
 from pyredis.raft import rules
 from pyredis.raft.server import status
@@ -35,10 +36,6 @@ class CommittedSaver(Saver):
 
     is_unsettled: Callable[[], bool]
 
-    def begin_loading(self) -> bool:
-        """Load nothing: the Raft component builds the data from its own files."""
-        return False
-
     @property
     def denies_writes(self) -> bool:
         """Never: the log keeps the data, whether or not this file can be written."""
@@ -58,6 +55,19 @@ class CommittedSaver(Saver):
 
     def flushed(self) -> None:
         """Save nothing after FLUSHALL, which is not committed yet."""
+
+
+class MemberLoader(DataLoader):
+    """The loader of a member, which reads only Raft's snapshots."""
+
+    def begin_loading(self) -> bool:
+        """Load nothing: the Raft component builds the data from its own files."""
+        return False
+
+    @property
+    def verifies_checksums(self) -> bool:
+        """Always, since ``CommittedSaver`` always writes them."""
+        return True
 
 
 class Handover:
@@ -97,11 +107,12 @@ class RaftNode(DataNode):
     """A data node whose writes are replicated by Raft."""
 
     saver_class = CommittedSaver
+    loader_class = MemberLoader
     saver: CommittedSaver
 
     def __init__(self, engine: Engine, storage: Storage, me: str, kind: type[rules.Raft]) -> None:
         super().__init__(engine)
-        service = self.service = Service(self.saver, storage, me, kind)
+        service = self.service = Service(self, storage, me, kind)
         self.long_batches = LongBatches(service, self.scripting)
         self.digests = Digests(self.saver)
         self.handover = Handover(service)

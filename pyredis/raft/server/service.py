@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pyredis.engine.sessions.session import Session
-    from pyredis.persistence.saver import Saver
+    from pyredis.node.node import DataNode
     from pyredis.raft.messages import Reply, Request
 
 _PAUSE: Final = "raft"
@@ -64,9 +64,9 @@ _FORK_ADVICE: Final = (
 class Service(StateMachineComponent):
     """The Raft component of a server."""
 
-    def __init__(self, saver: Saver, storage: Storage, me: str, kind: type[rules.Raft]) -> None:
+    def __init__(self, node: DataNode, storage: Storage, me: str, kind: type[rules.Raft]) -> None:
         """Start as a follower. ``kind`` is the class with the rules."""
-        engine, config = saver.engine, saver.engine.config
+        engine, config = node.engine, node.engine.config
         super().__init__(engine)
         peers = [member for member in config.raft_nodes if member != me]
         self.raft = kind(
@@ -83,7 +83,7 @@ class Service(StateMachineComponent):
         self.machine = Machine(self.raft, storage, notes.is_recovered, engine.monotonic_ms)
         self.storage = storage
         self._forks = ForkGuard(self.raft, storage.origins)
-        self.dataset = Dataset(saver, storage)
+        self.dataset = Dataset(node.saver, node.loader, storage)
         self.effects = Effects(engine)
         self.output = HeldOutput(engine)
         self.links = {
@@ -99,7 +99,7 @@ class Service(StateMachineComponent):
         self.is_serving = False  # This member leads, and has applied all entries of earlier terms.
         self.is_paused = False  # It leads or hands over, and commands that use the data must wait.
         self.on_leader_change: list[Callable[[], None]] = []
-        self._saver = saver
+        self._node = node
         self._link_numbers = count(1).__next__
         self._leading_term = 0  # that of the state machine, at the last ``finish_step``
         self._leader_id: str | None = None  # likewise
@@ -390,13 +390,13 @@ class Service(StateMachineComponent):
             if self.machine.leading_term and self._has_applied_opening_entry():
                 self._begin_serving()
         is_snapshot_due = dataset.is_snapshot_due(self._commit_index)
-        if is_snapshot_due or (self._saver.scheduled and not self._saver.child.purpose):
+        if is_snapshot_due or (self._node.saver.scheduled and not self._node.child.purpose):
             self._is_settling = True
         if self._is_settling and not self.is_unsettled:
             self._is_settling = False
             if is_snapshot_due:
                 dataset.start_snapshot()
-            self._saver.cron()
+            self._node.start_due_child()
         if self._must_pause():
             self._pause()
         else:

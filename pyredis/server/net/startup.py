@@ -31,12 +31,12 @@ def load_data(
 
     If loading fails, the server exits with status 1.
     """
-    engine, saver = node.engine, node.saver
+    engine, loader = node.engine, node.loader
 
     def begin() -> None:
         engine.begin_batch()
         try:
-            found = saver.begin_loading()
+            found = loader.begin_loading()
         except Exception as error:
             fail(error)
             return
@@ -46,11 +46,11 @@ def load_data(
         loop.call_soon(load_next_slice)
 
     def load_next_slice() -> None:
-        if saver.loading is None or engine.exit_status is not None:
+        if loader.loading is None or engine.exit_status is not None:
             return
         engine.begin_batch()
         try:
-            pause_s = saver.load_slice()
+            pause_s = loader.load_slice()
         except Exception as error:
             fail(error)
             return

@@ -179,7 +179,7 @@ class TestWhoseOffsetDeterminesItsData:
         assert comparable(run.b.parts) is False
 
     def test_not_while_loading(self, run: StubRun) -> None:
-        run.a.parts.saver.loading = 1
+        run.a.parts.loader.loading = 1
         run.b.replication.incoming_snapshot = 1
         assert comparable(run.a.parts) is False
         assert comparable(run.b.parts) is False

@@ -474,7 +474,7 @@ def test_any_error_while_loading_stops_the_server(
 ) -> None:
     server = SimServer(SimDisk())
     broken = MagicMock(side_effect=RuntimeError("of no kind that is expected"))
-    monkeypatch.setattr(server.node.saver, name, broken)
+    monkeypatch.setattr(server.node.loader, name, broken)
     logged: list[str] = []
     loop = asyncio.SelectorEventLoop()
     load_data(

@@ -124,8 +124,8 @@ class Evidence:
             node.on_ready = node.on_batch = None
             node.boot()
             with suppress(LoadError):  # what precedes the damage in a file is still there
-                while node.state is ProcessState.UP and node.parts.saver.loading is not None:
-                    node.parts.saver.load_slice()
+                while node.state is ProcessState.UP and node.parts.loader.loading is not None:
+                    node.parts.loader.load_slice()
 
     def named(self, text: str) -> str:
         """Replace the IDs and addresses in a text by the names of nodes."""

@@ -1,0 +1,169 @@
+"""Loading a server's dataset: which file is read at startup, and how the new data is installed.
+
+``loading.py`` reads one RDB file and ``aof/loading.py`` one AOF, each in short time slices. This
+module records which load is in progress; during it, clients receive -LOADING. Besides the startup,
+a replica's full synchronization, DEBUG RELOAD and Raft's snapshots use it.
+
+Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.persistence.aof.loading import AofLoading
+from pyredis.persistence.loading import LoadError, Loading, log_summary
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk
+    from pyredis.engine.engine import Engine
+    from pyredis.persistence.aof.manager import AofManager
+    from pyredis.persistence.functions import Functions
+    from pyredis.persistence.indexes import Indexes
+    from pyredis.persistence.rdb.dataset import Dataset
+
+RAFT_FOLDER: Final = "raft"  # within ``dir``; it holds the data of a member of a Raft group
+
+
+class DataLoader:
+    """The component that loads the dataset of one engine."""
+
+    def __init__(
+        self, engine: Engine, aof: AofManager, functions: Callable[[], Functions], indexes: Indexes
+    ) -> None:
+        """``functions`` returns the function libraries."""
+        self.engine = engine
+        self._aof = aof
+        self._functions = functions
+        self.indexes = indexes
+        self._disk: Disk | None = None
+        self.loading: Loading | AofLoading | None = None
+        self.keys_loaded = 0  # by the last completed load
+        self.keys_expired = 0  # the keys that it skipped because they had expired
+        self.on_loaded: list[Callable[[Dataset], None]] = []  # run after an RDB load at startup
+
+    def connect(self, disk: Disk) -> None:
+        """Set the disk to load from. This must precede ``begin_loading``."""
+        self._disk = disk
+
+    @property
+    def functions(self) -> Functions:
+        """The function libraries, which are loaded with the data."""
+        return self._functions()
+
+    @property
+    def verifies_checksums(self) -> bool:
+        """Whether the checksum of an RDB file is verified (rdbchecksum)."""
+        return self.engine.config.rdbchecksum
+
+    # At startup
+
+    def begin_loading(self) -> bool:
+        """Start loading at startup. Return False if there is nothing to load. Raises LoadError.
+
+        If appendonly is set, only the AOF is loaded and any RDB file is ignored. The caller then
+        calls ``load_slice`` until it returns None. Meanwhile, clients receive -LOADING.
+        """
+        disk = self._disk
+        assert disk is not None
+        if disk.sub(RAFT_FOLDER).exists("log"):
+            raise LoadError(
+                f"{disk.folder} belongs to a member of a Raft group. Start it with raft-nodes, or "
+                "use another dir. To leave the group with its data, run SAVE on it and copy the "
+                "RDB file."
+            )
+        aof = self._aof
+        aof.prepare()
+        if self.engine.config.appendonly:
+            loading = aof.begin_loading(self)
+            if loading is None:
+                aof.open()
+                return False
+            self.set_loading(loading)
+            return True
+        name = self.engine.config.dbfilename
+        try:
+            file = disk.open(name)
+        except FileNotFoundError:
+            return False
+        except OSError as error:
+            raise LoadError(
+                f"Fatal error: can't open the RDB file {name} for reading: {error.strerror}"
+            ) from error
+        self.set_loading(Loading(self, file))
+        return True
+
+    def load_slice(self) -> float | None:
+        """Load one time slice. Return the seconds to wait before the next, or None at the end.
+
+        Raises LoadError and leaves the loading state if the file cannot be loaded.
+        """
+        loading = self.loading
+        assert loading is not None
+        try:
+            pause_s = loading.step()
+            if pause_s is None and isinstance(loading, Loading):
+                dataset = self.install_dataset(loading)
+                for job in self.on_loaded:
+                    job(dataset)
+        except LoadError:
+            self.set_loading(None)
+            raise
+        if pause_s is None:
+            self.set_loading(None)
+            elapsed_s = (self.engine.clock_ns() - loading.start_ns) / 1e9
+            source = "disk" if isinstance(loading, Loading) else "append only file"
+            self.engine.log("notice", f"DB loaded from {source}: {elapsed_s:.3f} seconds")
+            if isinstance(loading, AofLoading):
+                self.keys_loaded = loading.keys_loaded
+                self.keys_expired = loading.keys_expired
+                self._aof.loaded(loading)
+                self._aof.open()
+        return pause_s
+
+    # For every load
+
+    def set_loading(self, loading: Loading | AofLoading | None) -> None:
+        """Enter the loading state for the given load, or leave it if ``loading`` is None."""
+        if self.loading is not None and self.loading is not loading:
+            self.loading.close()
+        self.loading = loading
+        self.engine.loading = loading is not None
+        self.engine.refresh_all()
+
+    def install_dataset(
+        self,
+        loading: Loading,
+        *,
+        flush: bool = True,
+        merge: bool = False,
+        lazily: bool = False,
+        commit: Callable[[], None] = lambda: None,
+    ) -> Dataset:
+        """Replace the dataset with a completely read RDB file, and return the loaded dataset.
+
+        Without ``flush``, add to the existing data instead; ``merge`` then allows overwriting
+        existing keys. With ``lazily``, free the old data incrementally. ``commit`` is called after
+        validation and before the data changes; if it raises, nothing is changed. Raises LoadError.
+        """
+        restore_functions = self.functions.undo()
+        dataset = loading.finish(flush=flush, merge=merge)  # this installs the function libraries
+        try:
+            commit()
+        except BaseException:
+            restore_functions()
+            raise
+        with self.engine.replacing_data():
+            if flush:
+                if lazily:
+                    for db in self.engine.ks.dbs:
+                        self.engine.lazyfree.add_database(db.data, db.tables())
+                dataset.install(self.engine.ks)
+            else:
+                dataset.merge(self.engine.ks)
+        self.indexes.restore(dataset.indexes)
+        self.keys_loaded = dataset.keys
+        self.keys_expired = dataset.expired
+        log_summary(self.engine, dataset)
+        return dataset
