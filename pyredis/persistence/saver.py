@@ -6,6 +6,9 @@ that many unsaved changes and the last successful save is older than that many s
 checks the save points and forks a child to write the file. As in Redis, these times are compared in
 whole seconds, so ``save 1 1`` saves every other second.
 
+The child sees the data as it was at the fork, because the kernel copies each memory page that the
+parent changes afterwards. So the snapshot is consistent, although clients keep writing.
+
 After a failed save, the next automatic attempt comes in the sixth second after the last. If save
 points are configured, writes are refused until a save succeeds (stop-writes-on-bgsave-error), so
 that clients do not assume that their data is being persisted.

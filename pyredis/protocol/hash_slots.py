@@ -24,4 +24,4 @@ def slot_of(key: bytes) -> int:
         end = key.find(b"}", start + 1)
         if end > start + 1:
             key = key[start + 1 : end]
-    return crc_hqx(key, 0) & 0x3FFF
+    return crc_hqx(key, 0) % SLOTS  # ``crc_hqx`` is the CRC16 of Redis, known as XMODEM.

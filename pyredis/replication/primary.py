@@ -16,7 +16,8 @@ A replica is an ordinary client session until it sends ``PSYNC replid offset``. 
     +CONTINUE     a partial resync: the bytes that the replica lacks come from the backlog
     +FULLRESYNC   a full sync: a snapshot comes first, then the writes buffered since it began
 
-Snapshots, acknowledgements and timers have their own modules in ``downstream/``.
+Snapshots, acknowledgements and timers have their own modules in ``downstream/``. The phases that a
+replica goes through are listed in ``attached_replica.py``.
 
 Model: Redis' ``replicationFeedSlaves`` and ``syncCommand``.
 """
@@ -73,7 +74,7 @@ class Primary:
 
         self.reset_stats()
         engine.config.subscribe(("repl-backlog-size",), self._resize_backlog)
-        engine.config.subscribe(("appendonly",), self.subscribe)
+        engine.config.subscribe(("appendonly",), self.update_subscription)
         self.snapshots = OutgoingSnapshots(self, saver)
         self.acks = Acks(self)
         self.timers = Timers(self)
@@ -119,7 +120,7 @@ class Primary:
         """Force a SELECT before the next command, because a new replica has not seen the last."""
         self.selected = -1
 
-    def subscribe(self) -> None:
+    def update_subscription(self) -> None:
         """Be one of the engine's feeds while this server is a primary with a backlog or AOF."""
         engine = self.engine
         needs_offsets = self.backlog is not None or engine.config.appendonly
@@ -264,12 +265,12 @@ class Primary:
             size = self.engine.config.repl_backlog_size
             self.backlog = Backlog(size, self.history.offset)
             self.timers.restart_backlog_ttl()
-        self.subscribe()
+        self.update_subscription()
 
     def drop_backlog(self) -> None:
         """Free the backlog, because further writes belong to another replication history."""
         self.backlog = None
-        self.subscribe()
+        self.update_subscription()
 
     def _resize_backlog(self) -> None:
         if self.backlog is not None:

@@ -26,7 +26,7 @@ from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace import observers
 from pyredis.data.keyspace.access import AccessTable
-from pyredis.data.keyspace.indexes import Indexes, all_keys
+from pyredis.data.keyspace.indexes import KeyIndexes, all_keys
 from pyredis.data.keyspace.packing import IMMUTABLE_CLASSES, Packer
 from pyredis.data.keyspace.unit import UNWATCHED
 from pyredis.data.structures.deadlines import Deadlines
@@ -73,7 +73,7 @@ class Database:
 
     def __init__(self, ks: Keyspace, index: int) -> None:
         self.ks = ks
-        self.index = index
+        self.index = index  # its number, as in SELECT
         self._reset_contents()
 
         # Who must hear of changes
@@ -85,7 +85,7 @@ class Database:
     def _reset_contents(self) -> None:
         self.data: dict[bytes, Value] = {}
         self.access = AccessTable(self.ks)  # for LRU and LFU
-        self.indexes = Indexes()  # for cursors and random keys
+        self.indexes = KeyIndexes()  # for cursors and random keys
         self.packer = Packer()
 
         # Expiry
@@ -189,7 +189,7 @@ class Database:
                 self.observer.expiry_added()
         self.expires[key] = when_ms
         if self.ks.is_writable_replica and not self.ks.ignore_expiry:
-            # The primary does not know of this TTL, so it will send no DEL.
+            # A client of this replica has set the TTL, so the primary will send no DEL for it.
             self.ks.expire_locally(self, key, when_ms)
 
     def persist(self, key: bytes) -> bool:
@@ -252,7 +252,7 @@ class Database:
         if self.observer is not None:
             self.observer.replaced(key, old, value)
         if type(value) in PACKABLE_CLASSES:
-            self.packer.add(self, key)
+            self.packer.add(self, key)  # to be packed later, when no command is using it
         self.data[key] = value
         if old is None:
             self._register_new_key(key)

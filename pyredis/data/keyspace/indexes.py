@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _SHRINK_RATIO: Final = 8  # the dicts are rebuilt when fewer than 1/8 of their keys are left
 
 
-class Indexes:
+class KeyIndexes:
     """The indexes of one database. Each is None until something needs it."""
 
     __slots__ = ("expiring", "keys", "peak_keys")

@@ -167,7 +167,7 @@ def report_cleared(db: Database) -> None:
 def report_swapped(first: Database, second: Database) -> None:
     """Update the observers after SWAPDB. Only the indexers do not move with the keys."""
     for db, values in ((first, value_index_of(second)), (second, value_index_of(first))):
-        set_value_index(db, values)
+        _set_observer(db, _indexer_of(db), values)  # ``db.account`` has been swapped already.
         if (indexer := _indexer_of(db)) is not None:
             indexer.database_swapped()
 

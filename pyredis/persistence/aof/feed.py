@@ -111,6 +111,8 @@ class AofFeed:
                 is_written = self._write(file)
                 if not is_written and self._policy == ALWAYS:
                     return  # the server is exiting
+
+        # What has been written may now be fsynced.
         progress = self.progress
         if not self._buffer:
             progress.written_offset = progress.offset_source()
