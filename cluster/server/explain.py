@@ -42,9 +42,22 @@ class Wait(Enum):
     VOTES = auto()
 
 
+class Finding(Enum):
+    """A problem that the answer mentions besides the first unmet condition."""
+
+    CANNOT_FLAG_FAIL = auto()  # This replica reaches too few voters to see its primary flagged.
+    REFUSES_CLIENTS = auto()
+    SUSPECTS_NODE = auto()
+    GUARDED = auto()  # startup-guard protects the replicas of this node.
+
+
 def why(cluster: Cluster) -> dict[bytes, object]:
-    """Return the reply of CLUSTER WHY: a map from each topic to a line or a list of lines."""
-    _, explanation = first_unmet(cluster)
+    """Return the reply of CLUSTER WHY: a map from each topic to a line or a list of lines.
+
+    The topic ``codes`` is for programs. It has the name of the first unmet condition, and then
+    that of each ``Finding``.
+    """
+    unmet, explanation = first_unmet(cluster)
     answers: dict[str, str | list[str]] = {
         "state": _state(cluster) + (_GUARDED if cluster.server.is_guarded() else ""),
         "failover": explanation,
@@ -52,8 +65,23 @@ def why(cluster: Cluster) -> dict[bytes, object]:
         "replicas": _replicas(cluster),
         "votes": list(cluster.vote_history),
         "last-attempt": [cluster.last_win] if cluster.last_win else [],
+        "codes": [code.name for code in (unmet, *_findings(cluster, unmet))],
     }
     return {topic.encode(): _encoded(answer) for topic, answer in answers.items()}
+
+
+def _findings(cluster: Cluster, unmet: Ineligibility | Wait) -> list[Finding]:
+    applies = {
+        Finding.CANNOT_FLAG_FAIL: _cannot_flag_fail(cluster, unmet),
+        Finding.REFUSES_CLIENTS: not cluster.is_ok,
+        Finding.SUSPECTS_NODE: bool(cluster.pfail_nodes),
+        Finding.GUARDED: cluster.server.is_guarded(),
+    }
+    return [finding for finding in Finding if applies[finding]]
+
+
+def _cannot_flag_fail(cluster: Cluster, unmet: Ineligibility | Wait) -> bool:
+    return unmet is Ineligibility.PRIMARY_NOT_FAILED and not health.has_majority(cluster)
 
 
 def _encoded(answer: str | list[str]) -> bytes | list[bytes]:
@@ -110,7 +138,7 @@ def first_unmet(cluster: Cluster) -> tuple[Ineligibility | Wait, str]:
     attempt = cluster.election
     if reason is not None:
         way_out = ". CLUSTER FAILOVER FORCE promotes it anyway." if reason in _OVERRULED else ""
-        if reason is Ineligibility.PRIMARY_NOT_FAILED and not health.has_majority(cluster):
+        if _cannot_flag_fail(cluster, reason):
             way_out = f", and cannot be: {_no_majority(cluster)}. {_TAKEOVER}"
         return reason, f"this node is not a candidate: {_ineligible(cluster, reason)}{way_out}"
     if attempt is None or attempt.epoch is None:

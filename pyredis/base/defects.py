@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 BUG_REPORT: Final = "=== BUG REPORT:"
 """The marker of an unexpected exception in the log, by which other processes find it."""
 
-_FIRST_REPORT: Final = re.compile(rf"{BUG_REPORT} .*? failed.*?: (?P<exception>.*)")
+_FIRST_REPORT: Final = "{what} failed{detail}: {exception}"  # for both writing and reading the log
 _REPEAT_INTERVAL_NS: Final = 60_000_000_000
 
 
@@ -68,7 +68,8 @@ class Defects:
         if repeats is None:
             self._reported[key] = _Repeats(now_ns)
             lines = traceback_lines(self._hides(), error)
-            self.log_bug(f"{what} failed{detail}: {lines[-1]}", *lines, error=error)
+            summary = _FIRST_REPORT.format(what=what, detail=detail, exception=lines[-1])
+            self.log_bug(summary, *lines, error=error)
             return
         repeats.count += 1
         if now_ns - repeats.logged_ns >= _REPEAT_INTERVAL_NS:
@@ -95,7 +96,8 @@ class Defects:
 
 def reported_exceptions(log: str) -> list[str]:
     """Return the exceptions that ``Defects.report`` has written to the log of another process."""
-    return _FIRST_REPORT.findall(log)
+    summary = _FIRST_REPORT.format(what=".*?", detail=".*?", exception="(.*)")
+    return re.findall(f"{BUG_REPORT} {summary}", log)
 
 
 def name_of(job: Callable[..., object]) -> str:

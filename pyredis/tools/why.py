@@ -27,7 +27,7 @@ from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.login import add_sentinel_login, add_server, locate
 from pyredis.tools.up import control
-from pyredis.tools.why_verdicts import Answers, verdict_on
+from pyredis.tools.why_verdicts import DATA_TOPICS, Answers, verdict_on
 
 _TIMEOUT_S: Final = 2.0
 _HELLO_S: Final = 3.0  # Sentinels announce themselves every two seconds
@@ -143,7 +143,8 @@ def show(question: Question, *, is_complete: bool = False) -> bool:
     for name, error in errors.items():
         _print(2, f"{name} did not answer: {error}")
 
-    topics = list(dict.fromkeys(topic for each in answers.values() for topic in each))
+    received = dict.fromkeys(topic for each in answers.values() for topic in each)
+    topics = [topic for topic in received if topic not in DATA_TOPICS]
     is_summary = not (verdict.topic or is_complete)
     if is_summary:  # Without the record of ``pyredis up``, only its winner knows the last failover.
         topics = [] if question.last_failover else ["last-attempt"]

@@ -6,6 +6,7 @@ Redis has no such command.
 """
 
 from enum import Enum, auto
+from typing import Final
 
 from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
@@ -14,12 +15,15 @@ from pyredis.sentinel.extensions.best_copy import has_lost_data
 from pyredis.sentinel.model.events import Ineligibility, TiltReason
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.instances import Peer
 from pyredis.sentinel.model.votes import Refusal, VoteRecord
 from pyredis.sentinel.rules import election
 from pyredis.sentinel.rules.detection import confirms_sdown, down_at
 from pyredis.sentinel.rules.failover import remaining_replicas
 from pyredis.sentinel.rules.selection import select
 from pyredis.sentinel.rules.tilt import Tilt
+
+_LATE_MS: Final = 50  # A healthy primary is silent too, between a PING and its reply.
 
 
 class Requirement(Enum):
@@ -36,9 +40,25 @@ class Requirement(Enum):
     RECONFIGURATION = auto()
 
 
+class Finding(Enum):
+    """A problem that the answer mentions besides the first unmet requirement."""
+
+    LATE_REPLY = auto()  # The primary's reply to PING is overdue, but it is not down yet.
+    FAULTY_PRIMARY = auto()  # Something other than silence is wrong with the primary.
+    CANNOT_FAIL_OVER = auto()  # If the primary failed now, votes or a replica would be lacking.
+    CANNOT_SAVE = auto()
+    REJECTED_COMMAND = auto()
+    PEER_DOWN = auto()
+    UNEXPECTED_ID = auto()
+
+
 def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
-    """Return the reply to SENTINEL WHY: a map from each topic to a text or a list of texts."""
-    _, reason = first_unmet(group, tilt, now_ms)
+    """Return the reply to SENTINEL WHY: a map from each topic to a text or a list of texts.
+
+    The topic ``codes`` is for programs. It has the name of the first unmet ``Requirement``, and
+    then that of each ``Finding``.
+    """
+    unmet, reason = first_unmet(group, tilt, now_ms)
     clauses = _failure_cause(group), _obstacle(group, now_ms), _save_problem(group)
     answers: dict[str, str | list[str]] = {
         "failover": reason + "".join(clauses),
@@ -50,8 +70,24 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
         "votes": [_describe_vote(record) for record in group.vote_history],
+        "codes": [code.name for code in (unmet, *_findings(group, now_ms))],
     }
     return {topic.encode(): _encoded(answer) for topic, answer in answers.items()}
+
+
+def _findings(group: Group, now_ms: int) -> list[Finding]:
+    link, peers = group.primary.link, group.peers.values()
+    is_overdue = link.ping_error or link.silence_ms(now_ms) >= _LATE_MS
+    applies = {
+        Finding.LATE_REPLY: is_overdue and is_counting_down(group) and not group.primary.is_down,
+        Finding.FAULTY_PRIMARY: _failure_cause(group),
+        Finding.CANNOT_FAIL_OVER: _obstacle(group, now_ms),
+        Finding.CANNOT_SAVE: group.shared.save_error,
+        Finding.REJECTED_COMMAND: any(node.command_error for node in group.nodes()),
+        Finding.PEER_DOWN: any(peer.is_down for peer in peers),
+        Finding.UNEXPECTED_ID: group.shared.duplicate_id_address or any(map(_has_other_id, peers)),
+    }
+    return [finding for finding in Finding if applies[finding]]
 
 
 def _encoded(answer: str | list[str]) -> bytes | list[bytes]:
@@ -207,10 +243,10 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
     lines = []
     for peer in group.peers.values():
         age = seconds(now_ms - peer.last_hello_ms)
-        line = f"{peer.name} at {peer.host}:{peer.port}: last hello {age} ago"
+        line = f"{peer.name} ({peer.host}:{peer.port}): last hello {age} ago"
         if peer.is_down:
             line += f"; it is down, but counts as a voter; last error: {peer.link.last_error}"
-        if peer.link.reported_id not in ("", peer.run_id):
+        if _has_other_id(peer):
             line += f"; the Sentinel at that address has the ID {peer.link.reported_id}"
         lines.append(line)
     if group.shared.duplicate_id_address:
@@ -218,6 +254,11 @@ def _sentinels(group: Group, now_ms: int) -> list[str]:
             f"the Sentinel at {group.shared.duplicate_id_address} has used the same ID as this one"
         )
     return lines
+
+
+def _has_other_id(peer: Peer) -> bool:
+    """Return whether a Sentinel with another ID answers at the peer's address."""
+    return peer.link.reported_id not in ("", peer.run_id)
 
 
 def _describe_vote(record: VoteRecord) -> str:

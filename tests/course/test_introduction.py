@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from functools import cache
+from itertools import takewhile
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ from pyredis.lab.story.queries import states_at
 from pyredis.lab.story.recorder import record
 from pyredis.tools.lab import main
 from pyredis.tools.lab.files import read_scenario
-from tests.lab.pages import Open
+from tests.lab.pages import Open, card
 
 
 @cache
@@ -105,3 +106,16 @@ def test_a_run_without_a_failover_opens_at_its_obstacle(show: Open) -> None:
     scenario = read_scenario("lesson/7/machine")[1]
     page = show(record(scenario, 1).story, inspector=False)
     assert "the votes of a majority" in page.locator(".unmet").inner_text()
+
+
+@pytest.mark.needs("chromium")
+def test_reports_and_votes_count_only_at_the_next_tick(show: Open) -> None:
+    page = show(story(), inspector=False)
+    texts = [scene["text"] for scene in story()["introduction"]]
+    for _ in takewhile(lambda text: "has one vote" not in text, texts):
+        page.keyboard.press("ArrowRight")
+    assert "next tick" in card(page, "s1").text_content()
+    assert "candidate" in card(page, "s2").text_content()
+    page.keyboard.press("ArrowRight")
+    assert "next tick" not in card(page, "s1").text_content()
+    assert "leader" in card(page, "s2").text_content()

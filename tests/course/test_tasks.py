@@ -1,4 +1,4 @@
-"""The scenarios of each task accept different answers, and reject those that are too simple.
+"""The scenarios of each task accept different answers, and reject wrong and too simple ones.
 
 A task has a *goal*, which fails on the unchanged server, and a *guard*, which passes on it. Its
 answers have a third scenario, the *price*. In their diffs, ``@@`` names a function or a class.
@@ -103,3 +103,23 @@ def test_a_trivial_answer_fails_the_guard(task: str, title: str, clone: Path) ->
         printed = failure(clone, f"docs/tasks/{task}-guard.txt")
     # If no replica is promoted, a check notices that before the guard's expectation is due.
     assert fails_an_expectation(printed) or "has no new primary" in printed, printed
+
+
+@pytest.mark.slow
+@pytest.mark.unix("the copy has symbolic links")
+@pytest.mark.parametrize(("task", "title"), of_all_tasks("Wrong"))
+def test_a_wrong_answer_fails_only_the_goal(task: str, title: str, clone: Path) -> None:
+    with changed(clone, *changes_of(task, title)):
+        assert failure(clone, f"docs/tasks/{task}-guard.txt") == ""
+        assert fails_an_expectation(failure(clone, f"docs/tasks/{task}-goal.txt"))
+
+
+@pytest.mark.slow
+@pytest.mark.unix("the copy has symbolic links")
+def test_the_summary_does_not_guess_why_a_changed_rule_has_waited(clone: Path) -> None:
+    guard = (ROOT / "docs/tasks/detection-guard.txt").read_text("utf-8")
+    (clone / "paused.txt").write_text(guard.replace("kill n1", "pause n1"), "utf-8")
+    with changed(clone, *changes_of("detection", "Answer: Ask the replicas")):
+        printed = " ".join(run(clone, command("paused.txt")).split())
+    # The quorum is 1, so s1 has it. The changed rule waits for the replicas.
+    assert "s1 saw the primary as down, but did not mark it ODOWN" in printed

@@ -243,12 +243,12 @@ def test_each_condition_points_at_its_rule_or_at_the_branch_of_its_reason_code(
 
 def test_explain_names_the_first_unmet_condition() -> None:
     lines = "\n".join(explain(story_of(NO_MAJORITY), 6_000_000))
-    assert "first unmet condition: it has the votes of a majority of all Sentinels" in lines
+    assert "first unmet condition: it has counted the votes of a majority of all" in lines
 
 
 def test_the_summary_says_why_there_is_no_failover() -> None:
     summary = "\n".join(summary_text(story_of(NO_MAJORITY)))
-    assert ", t was a candidate without enough votes" in summary
+    assert ", t was a candidate, and had not won" in summary
     assert re.search(
         r"Lost: none of (\d+) .*\nUnavailable: \1 writes of x, held only by b", summary
     )

@@ -61,10 +61,25 @@ def test_why_not_marks_the_first_unmet_condition_and_its_rule(show: Open) -> Non
     page.locator(".event", has_text="(SDOWN)").first.click()
     page.keyboard.press("n")
     assert page.locator(".met").count() == 2
-    assert "a quorum agrees" in page.locator(".unmet > strong").inner_text()
+    assert "it has counted a quorum" in page.locator(".unmet > strong").inner_text()
     assert "def check_odown(" in page.locator(".unmet > .listing mark").inner_text()
     page.locator(".unmet .rule").click()
     assert "MarkedOdown" in page.locator(".source").inner_text()
+
+
+def test_a_sentinel_leads_only_after_it_has_counted_its_votes(show: Open) -> None:
+    events = story("first-failover")["events"]
+    elected = next(each for each in events if each.get("rule") == "Elected")
+    page = show(story("first-failover"))
+    page.locator(f'.event[data-id="{elected["id"]}"]').click()
+    winner = card(page, elected["node"])
+    assert "leader" in winner.text_content()
+    assert "count" not in winner.text_content()
+    elected_at = now(page)
+    while now(page) == elected_at:
+        page.keyboard.press("Shift+ArrowLeft")
+    assert "candidate" in winner.text_content()
+    assert "count" in winner.text_content()
 
 
 def test_slow_and_held_links_are_drawn_however_many_they_are(show: Open) -> None:

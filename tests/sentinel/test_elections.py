@@ -186,5 +186,6 @@ at 3s fill-disk t
 at 3s kill a
 expect at 6s primary m in "b|c"
 expect at 6s s: SENTINEL WHY m contains "cannot save its file"
+expect at 6s s: SENTINEL WHY m contains CANNOT_SAVE
 end 6s
 """)

@@ -245,6 +245,7 @@ def test_a_sentinel_listed_under_two_ids_votes_once() -> None:
     ghost = first.group.peers[third.machine.settings.my_id]
     assert ghost.is_down
     why = explain.why(first.group, first.machine.tilt, world.now_ms)
+    assert b"UNEXPECTED_ID" in why[b"codes"]
     assert f"has the ID {second.machine.settings.my_id}" in str(why[b"sentinels"])
     world.start(third)
     world.run(3000)
@@ -269,4 +270,5 @@ def test_two_sentinels_with_one_id_warn_once() -> None:
     warnings = [sum("same ID" in line for line in each.log) for each in (first, second, third)]
     assert warnings == [1, 1, 0]
     why = explain.why(first.group, first.machine.tilt, world.now_ms)
+    assert b"UNEXPECTED_ID" in why[b"codes"]
     assert f"{IP}:5001 has used the same ID" in str(why[b"sentinels"])

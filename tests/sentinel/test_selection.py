@@ -271,6 +271,7 @@ at 2s a: SET k v
 at 4s kill a
 at 4300ms start a
 expect at 15s s: SENTINEL WHY m contains "startup-guard protects its replicas"
+expect at 15s s: SENTINEL WHY m contains FAULTY_PRIMARY
 expect at 15s primary m == a
 end 15s
 """

@@ -100,6 +100,7 @@ at 3s b: PING   # after a command, the lab does not demand a prompt failover
 at 3s kill a
 expect at 5s s: SENTINEL WHY m contains "unknown command 'CONFIG'"
 expect at 5s s: SENTINEL WHY m contains "EXECABORT"
+expect at 5s s: SENTINEL WHY m contains REJECTED_COMMAND
 end 5s
 """
     play(steps, sentinels="s")

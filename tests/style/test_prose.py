@@ -4,8 +4,8 @@ A message may be reworded at any time. Code that needs one of its facts reads a 
 field. Where another program offers only a text, that text is a named constant, as in
 ``protocol/client/error_texts.py``, or is searched in one of the functions listed here.
 
-The check finds searches for a literal phrase, and searches in the text of an exception. It does not
-follow variables, and does not read regular expressions.
+The check finds searches for a literal phrase, searches in the text of an exception, and regular
+expressions with a word next to a space. Only for the last does it follow a module's constants.
 """
 
 import ast
@@ -31,6 +31,9 @@ SEARCH_METHODS = {
     "index",
 }
 PHRASE = re.compile(r"[A-Za-z]{2} [A-Za-z]{2}")
+TABLES = (ast.Tuple, ast.List, ast.Dict)
+REGEX_COMMENT = re.compile(r"  # .*")
+REGEX_WORD = re.compile(r"[a-z]{2}\)?( |\\s)|( |\\s)[*+]?[a-z]{2}")
 WORD = re.compile(r"[A-Za-z]{3}")
 MESSAGE = re.compile(r"(.*[._])?(error|reason|message|summary|remark|problem|msg)")
 EXCEPTION_TEXT = re.compile(r"str\((error|refusal|failure|problem|exception)\)")
@@ -39,7 +42,32 @@ FOREIGN_TEXTS = {
     "pyredis/caching/backend.py:_is_pool_full",  # redis-py
     "pyredis/course/exercises/clients/library.py:_is_missing_loop",  # asyncio
     "pyredis/modules/json/text.py:_syntax_problem",  # json
+    "pyredis/lab/scenario/conditions.py:_require_cluster_event",  # Redis' log
+    "pyredis/tools/up/snapshots.py:_REPORT",  # Redis' log
+    "pyredis/testbed/logs.py:_FOLLOWS",  # Redis' log
+    "pyredis/testbed/logs.py:_LINK_UP",  # Redis' log
+    "pyredis/testbed/logs.py:_LINK_DOWN",  # Redis' log
+    "pyredis/testbed/logs.py:_MONITORS",  # Redis' log
+    "pyredis/testbed/logs.py:_PROMOTED",  # Redis' log
+    "pyredis/testbed/logs.py:LogReader",  # Redis' log
 }
+GRAMMARS = {
+    "pyredis/course/document.py:_HEADER",  # lessons
+    "pyredis/course/experiments.py:_EVENT_CONDITION",  # lessons
+    "pyredis/course/exercises/grading.py:_STUDENT_LINE",  # answer files
+    "pyredis/course/exercises/rules.py:Rule",  # Python
+    "pyredis/lab/cluster/safeguards.py:omit_epochs",  # nodes.conf
+    "pyredis/lab/cluster/safeguards.py:omit_last_vote",  # nodes.conf
+    "pyredis/lab/scenario/actions/targets.py:_PRIMARY_IN_SET",  # scenarios
+    "pyredis/lab/scenario/scope.py:_MONITOR",  # sentinel.conf
+    "pyredis/lab/story/inference.py:_SHUTDOWN",  # scenarios
+    "pyredis/lab/web/page.py:_modules",  # JavaScript
+    "pyredis/tools/doctor/sentinel.py:_SENTINEL_CLIENT",  # CLIENT LIST
+    "pyredis/tools/up/actions.py:_PRIMARY",  # scenarios
+    "pyredis/tools/up/companions.py:Companions",  # haproxy.cfg
+    "pyredis/tools/up/events.py:_INSTANCE",  # Sentinel's events
+}
+"""Regular expressions whose words are the keywords of a language or a format."""
 KEYWORDS = {
     "no one",
     "time of ",
@@ -93,19 +121,57 @@ def decides_by_prose(node: ast.AST) -> bool:
     return False
 
 
-def has_prose_decision(tree: ast.AST) -> bool:
-    return any(map(decides_by_prose, ast.walk(tree)))
+def constants_of(module: ast.Module) -> dict[str, ast.expr]:
+    """Return the value of each name that the module assigns at its top level."""
+    constants = {}
+    for statement in module.body:
+        match statement:
+            case ast.Assign([ast.Name(name)], value) | ast.AnnAssign(ast.Name(name), _, value):
+                if value is not None:
+                    constants[name] = value
+    return constants
+
+
+def pattern_texts(pattern: ast.expr, constants: dict[str, ast.expr]) -> Iterator[str]:
+    """Yield the literals in an expression, and in the constants that it names."""
+    for node in ast.walk(pattern):
+        if isinstance(node, ast.Constant):
+            yield from literals(node)
+        elif isinstance(node, ast.Name) and node.id in constants:
+            yield from pattern_texts(constants[node.id], constants)
+
+
+def is_prose_regex(node: ast.AST, constants: dict[str, ast.expr]) -> bool:
+    match node:
+        case ast.Call(ast.Attribute(ast.Name("re"), name), [pattern, *_]) if name != "escape":
+            sources = [pattern]
+        case _:
+            return False
+    if isinstance(pattern, ast.Name | ast.Attribute) and ast.unparse(pattern) not in constants:
+        # A pattern in a variable may come from any table of the module.
+        sources = [each for each in constants.values() if isinstance(each, TABLES)]
+    texts = (text for source in sources for text in pattern_texts(source, constants))
+    return any(REGEX_WORD.search(REGEX_COMMENT.sub("", text)) for text in texts)
+
+
+def prose_decisions(module: ast.Module) -> Iterator[str]:
+    """Yield the name of each function, class or constant that searches prose."""
+    constants = constants_of(module)
+    names = {value: name for name, value in constants.items()}
+    for statement in module.body:
+        nodes = ast.walk(statement)
+        if any(decides_by_prose(node) or is_prose_regex(node, constants) for node in nodes):
+            constant = names.get(getattr(statement, "value", None))
+            yield constant or getattr(statement, "name", str(statement.lineno))
 
 
 def test_the_product_searches_only_the_messages_of_other_programs() -> None:
     found = set()
     for package in PACKAGES:
         for path in (ROOT / package).rglob("*.py"):
-            module = ast.parse(path.read_bytes())
-            for statement in filter(has_prose_decision, module.body):
-                name = getattr(statement, "name", statement.lineno)
+            for name in prose_decisions(ast.parse(path.read_bytes())):
                 found.add(f"{path.relative_to(ROOT).as_posix()}:{name}")
-    assert found == FOREIGN_TEXTS
+    assert found == FOREIGN_TEXTS | GRAMMARS
 
 
 @pytest.mark.parametrize(
@@ -121,10 +187,15 @@ def test_the_product_searches_only_the_messages_of_other_programs() -> None:
         'title == "Seed of pyredis"',
         "str(error) == UNKNOWN_COMMAND",
         'str(error).partition(": ")[2]',
+        're.match("not needed yet", line)',
+        r're.compile(r"\d+ of ")',
+        r're.search(r"is\s+down", line)',
+        'LEADS = ".* leads term"; re.match(f"(?!{LEADS})", line)',
+        'TABLE = [("state", "it is down")]; [re.match(each, line) for _, each in TABLE]',
     ],
 )
 def test_a_search_of_prose_is_found(source: str) -> None:
-    assert has_prose_decision(ast.parse(source))
+    assert any(prose_decisions(ast.parse(source)))
 
 
 @pytest.mark.parametrize(
@@ -134,8 +205,10 @@ def test_a_search_of_prose_is_found(source: str) -> None:
         "error_texts.UNKNOWN_NODE in error.reply",
         'denial.reason == "command"',
         '"handshake" in line.flags',
+        r're.fullmatch(r"db\d+ (\w+)", line)',
+        're.escape("not needed yet")',
         r'str(error).split("\n")',
     ],
 )
 def test_codes_fields_and_named_texts_are_allowed(source: str) -> None:
-    assert not has_prose_decision(ast.parse(source))
+    assert not any(prose_decisions(ast.parse(source)))

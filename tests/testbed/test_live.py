@@ -161,7 +161,7 @@ def test_routes_follow_the_steps() -> None:
 def test_directory_names_addresses_bus_ports_and_ids() -> None:
     names = Directory({"10.0.0.1:6379": "a"}, {"1" * 40: "a"})
     assert [names.host("10.0.0.1", port) for port in (6379, 16379, 1)] == ["a", "a", "10.0.0.1:1"]
-    text = f"{'1' * 40} at 10.0.0.1:6379: run ID {'2' * 40}, 10.0.0.1:63790"
+    text = f"{'1' * 40} (10.0.0.1:6379): run ID {'2' * 40}, 10.0.0.1:63790"
     assert names.named(text) == "a: run ID 22222222, 10.0.0.1:63790"
 
 

@@ -51,7 +51,7 @@ def parsed(reply: list[bytes], names: Journal) -> Answers:
 CASES = [
     ("SENTINEL", "at 4s kill n1", "^the primary answers.*late.*votes.*in progress.*carry one out$"),
     ("SENTINEL", "at 4s kill {n1,n2}", "next attempt at a failover has not begun$"),
-    ("SENTINEL", "at 4s kill {n1,s2,s3}", "down for s1, without a quorum$"),
+    ("SENTINEL", "at 4s kill {n1,s2,s3}", "down for s1, but is not marked ODOWN$"),
     ("SENTINEL", "at 4s kill s3; at 7s clock s1 +1h", "unreachable\n!TILT mode .* on s1$"),
     ("CLUSTER", "at 4s kill a1", "^all nodes serve.*suspected.*for a2.*\nthe nodes that answer"),
     ("CLUSTER", "at 4s kill {a1,b1}", "without a majority, a2, b2, c2 cannot take over$"),
@@ -71,17 +71,21 @@ def test_the_verdict_follows_a_failure(command: str, steps: str, expected: str) 
 
 
 @pytest.mark.parametrize(
-    ("command", "topic", "line"),
-    [
-        ("SENTINEL", "failover", "something new"),
-        ("SENTINEL", "failover", "not needed: the primary answers; something new"),
-        ("SENTINEL", "rejected-commands", "something new"),
-        ("CLUSTER", "state", "ok: this node serves clients; something new"),
-        ("CLUSTER", "failover", "something new"),
-        ("RAFT", "leader", "a leads term 1; something new"),
-        ("RAFT", "peers", "b: something new"),
-    ],
+    ("command", "routine"), [("SENTINEL", "SDOWN"), ("CLUSTER", "NOT_A_REPLICA"), ("RAFT", "NONE")]
 )
-def test_an_unknown_answer_is_not_hidden(command: str, topic: str, line: str) -> None:
-    answers = {"leader": ["a leads term 1"], topic: [line]}
-    assert verdict_on(command, {"a": answers}, silent=()).topic == topic
+def test_only_a_routine_code_is_healthy_whatever_the_wording(command: str, routine: str) -> None:
+    def is_healthy(*codes: str) -> bool:
+        answers = {topic: ["reworded"] for topic in ("failover", "state", "leader")}
+        answers |= {"codes": list(codes), "leader-id": ["a"], "term": ["1"]}
+        return not verdict_on(command, {"a": answers}, silent=()).topic
+
+    assert is_healthy(routine)
+    assert not is_healthy()
+    assert not is_healthy("UNKNOWN")
+    assert not is_healthy(routine, "UNKNOWN")
+
+
+def test_a_broken_link_between_raft_members_is_not_hidden() -> None:
+    answers = {"codes": ["NONE"], "leader-id": ["a"], "term": ["1"], "peers": ["b: no reply"]}
+    assert verdict_on("RAFT", {"a": answers}, silent=()).topic == "peers"
+    assert verdict_on("RAFT", {"a": answers}, silent=["b"]).topic == ""

@@ -142,8 +142,8 @@ _REQUIREMENTS: Final = (
     ),
     Requirement(
         explain.Wait.VOTES,
-        "most voters have voted for it",
-        "was a candidate without enough votes",
+        "it has counted the votes of most voters",
+        "was a candidate, and had not won",
         rules.count_votes,
     ),
 )

@@ -86,7 +86,7 @@ _REQUIREMENTS: Final = (
     Requirement(
         _Code.FILES,
         "it has its files, or has made up for their loss",
-        "could not vote, since it had started without its files",
+        "could not vote, since it had started with missing or outdated files",
         Recovery.check_log,
     ),
     Requirement(
@@ -106,7 +106,7 @@ _REQUIREMENTS: Final = (
     Requirement(
         _Code.VOTES,
         "it has the votes of a majority",
-        "was a candidate without enough votes",
+        "was a candidate, and had not won",
         Raft.count_vote,
     ),
     Requirement(

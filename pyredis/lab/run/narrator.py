@@ -190,9 +190,10 @@ def next_deadline(clock: Clock, timers: Iterable[Timer]) -> State | None:
 
 
 def answer_lines(answer: dict[bytes, Any], names: Names) -> list[str]:
-    """Convert a reply to WHY to lines, of which the first is that on the failover."""
+    """Convert the texts of a reply to WHY to lines, of which the first is on the failover."""
     lines: list[str] = []
-    for topic in sorted(answer, key=lambda topic: topic != b"failover"):
+    topics = [topic for topic in answer if topic != b"codes"]
+    for topic in sorted(topics, key=lambda topic: topic != b"failover"):
         values = answer[topic] if isinstance(answer[topic], list) else [answer[topic]]
         lines += (f"{topic.decode()}: {names.named(text(value))}" for value in values if value)
     return lines

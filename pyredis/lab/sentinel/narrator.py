@@ -23,6 +23,7 @@ from pyredis.lab.run.narrator import (
 from pyredis.protocol.client.replies import Reply, text
 from pyredis.sentinel.model.events import Member
 from pyredis.sentinel.model.failover import Mode
+from pyredis.sentinel.model.failover import State as FailoverState
 from pyredis.sentinel.model.messages import parse_hello
 from pyredis.sentinel.rules import detection, election, failover, timer
 from pyredis.sentinel.rules.detection import confirms_sdown, down_at
@@ -110,8 +111,8 @@ _REQUIREMENTS: Final = (
     ),
     Requirement(
         _Code.QUORUM,
-        "a quorum agrees (ODOWN)",
-        "saw the primary as down, but had no quorum for that",
+        "it has counted a quorum (ODOWN)",
+        "saw the primary as down, but did not mark it ODOWN",
         detection.check_odown,
         is_automatic=True,
     ),
@@ -131,14 +132,14 @@ _REQUIREMENTS: Final = (
     ),
     Requirement(
         _Code.VOTES,
-        "it has the votes of a majority of all Sentinels, and of a quorum",
-        "was a candidate without enough votes",
+        "it has counted the votes of a majority of all Sentinels, and of a quorum",
+        "was a candidate, and had not won",
         failover.wait_start,
     ),
     Requirement(
         _Code.SELECTION,
         "it has selected a replica",
-        "was the leader, and had not selected a replica",
+        "had begun a failover, and had not selected a replica",
         failover.select_slave,
     ),
     Requirement(
@@ -165,6 +166,8 @@ _TERMS: Final = {
     "quorum": "How many Sentinels must see the primary as down before any of them acts.",
     "down-after": "How long a server may be silent before a Sentinel suspects it.",
     "report": "One Sentinel's word that it sees the primary as down.",
+    "tick": "A Sentinel applies its rules about ten times a second. Until the next tick, it only "
+    "stores the reports and the votes that arrive.",
     "candidate": "A Sentinel that asks the others for their votes, to lead a failover.",
     "leader": "The one Sentinel that may promote a replica. It has the votes of a majority.",
     "config epoch": "The epoch in which this primary was chosen. If two Sentinels name different "
@@ -304,7 +307,8 @@ def _ballots(groups: list[Group], names: Names) -> Iterator[State]:
                 if vote.leader == group.my_id and vote.epoch == epoch
             ]
             needed = election.votes_needed(election.count_voters(group), group.settings.quorum)
-            yield {"epoch": epoch, "voters": voters, "needed": needed}
+            won = group.failover.state is not FailoverState.WAIT_START
+            yield {"epoch": epoch, "voters": voters, "needed": needed, "won": won}
 
 
 def _timers(node: SentinelNode, clock: Clock, names: Names) -> Iterator[Timer]:

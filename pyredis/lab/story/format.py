@@ -132,6 +132,7 @@ class Ballot(TypedDict):
     epoch: int
     voters: list[str]
     needed: int
+    won: NotRequired[bool]  # of a Sentinel, which keeps its ballot while it leads the failover
 
 
 class Acks(TypedDict):

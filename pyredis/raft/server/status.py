@@ -147,13 +147,22 @@ class Requirement(Enum):
 
 
 def why(service: Service, decisions: list[str]) -> dict[bytes, object]:
-    """Return the reply to RAFT WHY: a text, or a list of texts, for each topic."""
+    """Return the reply to RAFT WHY: a text, or a list of texts, for each topic.
+
+    The last three topics are for programs. ``codes`` has the name of the first unmet
+    ``Requirement``, and ``leader-id`` is empty if this member knows no leader.
+    """
     errors = [f"{link.peer}: {link.error}" for link in service.links.values() if link.error]
-    _, explanation = first_unmet(service)
+    unmet, explanation = first_unmet(service)
+    # A member that cannot write its log takes no part, so it does not learn of a new leader.
+    leader_id = None if unmet is Requirement.DISK else service.raft.leader_id
     return {
         b"leader": explanation.encode(),
         b"peers": [error.encode("utf-8", "replace") for error in errors],
         b"last-decisions": [decision.encode() for decision in decisions],
+        b"codes": [unmet.name.encode()],
+        b"leader-id": (leader_id or "").encode(),
+        b"term": b"%d" % service.raft.current_term,
     }
 
 

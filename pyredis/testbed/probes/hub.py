@@ -34,7 +34,7 @@ RULES_VARIABLE: Final = "PYREDIS_RULES"
 _REORDER_US: Final = 200_000  # how long a report waits for earlier ones from other processes
 _HELLO_BYTES: Final = 1024
 _ID_OR_ADDRESS: Final = re.compile(r"\b(?P<short_id>[0-9a-f]{8})[0-9a-f]{32}\b|\b[\d.]+:\d+\b")
-_NAME_AT_NAME: Final = re.compile(r"^(\S+) at \1(?=:? )")  # from "ID at host:port"
+_REPEATED_NAME: Final = re.compile(r"^(\S+) \(\1\)")  # from "ID (host:port)"
 
 
 class Report(NamedTuple):
@@ -73,7 +73,7 @@ class Directory:
             return match["short_id"] or word
 
         text = _ID_OR_ADDRESS.sub(name_of, text)
-        return _NAME_AT_NAME.sub(r"\1", text)
+        return _REPEATED_NAME.sub(r"\1", text)
 
 
 def probed(name: str) -> tuple[str, ...]:

@@ -2,7 +2,8 @@
 //
 // A card is { look, role, lines, corner?, tag?, isWrong?, timer?, lease?, keys?, target?, redirect? }. `look`
 // selects shape and color, and `target` is the other end of its arrow. `lines` are { text, short?,
-// alert?, timed?, marks? } in order of importance; `short` and `shortest` replace a text that is too long.
+// alert?, timed?, marks?, isUrgent? } in order of importance;
+// `short` and `shortest` replace a text that is too long.
 // A line's `part` has the words by which a caption can mark it (see subjects.js). A marked line with
 // `pieces` is not shortened, but broken into these.
 
@@ -53,6 +54,31 @@ function suspicions(run, { suspects = [], failed = [], reports }) {
 // An introduction shows the reports first, and the votes only together with the epochs.
 const showsBallot = (run) => run.shows("votes") && (!run.isPlain || run.shows("epochs"));
 
+/** Return the words that follow the names of the voters on a narrow card. */
+function shortestTally({ voters, needed, won }) {
+  if (won) return "won";
+  return voters.length > needed ? "votes" : `needs ${needed}`;
+}
+
+/** Return a line if a node has received enough reports or votes, but has not acted on them. */
+function countLine(run, { role, phase, reports, ballot, failed = [] }) {
+  if (!run.shows("votes") || phase === "tilt") return undefined;
+  const hasReports = reports?.count >= reports?.needed && !failed.includes(reports.about);
+  const isCandidate = showsBallot(run) && ballot?.won === false;
+  const hasVotes = isCandidate && ballot.voters.length >= ballot.needed;
+  // A cluster node counts its reports only when another one arrives.
+  const occasion = role === "sentinel" ? "tick" : "report";
+  return (
+    (hasReports || hasVotes) && {
+      text: `counts ${hasVotes ? "the votes " : ""}at its next ${occasion}`,
+      short: `counts at next ${occasion}`,
+      part: hasVotes ? "votes" : "suspicion",
+      timed: true,
+      isUrgent: true,
+    }
+  );
+}
+
 /** Return the lines on what a Sentinel or a cluster node suspects, and on its part in an election. */
 function activity(run, name, state, time) {
   const { deadline, phase, ballot, vote, epoch } = state;
@@ -63,11 +89,12 @@ function activity(run, name, state, time) {
         part: "votes",
         text: `${votes} in epoch ${ballot.epoch}`,
         short: votes,
-        shortest: ballot.voters.length > ballot.needed ? "won" : `needs ${ballot.needed}`,
+        shortest: shortestTally(ballot),
         marks: { names: ballot.voters, needed: ballot.needed },
       },
     phase === "tilt" && named("status", line("TILT mode", true)),
     ...suspicions(run, state).map((each) => named("suspicion", each)),
+    countLine(run, state),
     run.shows("votes") &&
       vote &&
       vote !== name &&
@@ -363,8 +390,8 @@ function sentinelCard(run, name, state, time) {
   const pieces = hasEpoch ? [short, `config epoch ${state.config_epoch}`] : [short];
   const belief = { text: pieces.join(", "), short, pieces, part: "primary" };
   const doing = activity(run, name, state, time).filter(Boolean);
-  const urgent = doing.filter((each) => each.alert || each.marks);
-  const leads = ({ ballot, status }) => status === "up" && ballot?.voters.length >= ballot?.needed;
+  const urgent = doing.filter((each) => each.alert || each.marks || each.isUrgent);
+  const leads = ({ ballot, status }) => status === "up" && !!ballot?.won;
   const isRival = (other) => leads(other) && other.ballot.epoch === state.ballot.epoch;
   const isLeading = leads(state);
   // With several groups, two ballots may be about different ones.
