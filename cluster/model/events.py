@@ -16,13 +16,14 @@ from enum import Enum, auto
 from typing import ClassVar
 
 from pyredis.base.interfaces.machine import Decision
+from pyredis.base.log_levels import LogLevel
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterDecision(Decision):
     """The base class of the cluster's events."""
 
-    log_level: ClassVar[str | None] = None
+    log_level: ClassVar[LogLevel | None] = None
 
     def describe(self) -> str:
         """Return the decision as one line of text."""

@@ -46,6 +46,7 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Send
+    from pyredis.base.log_levels import LogLevel
     from pyredis.cluster.model.attachment import Extension
     from pyredis.config.config import Config
 
@@ -255,7 +256,7 @@ class Cluster:
 
     # Logging and sending
 
-    def log(self, level: str, text: str) -> None:
+    def log(self, level: LogLevel, text: str) -> None:
         """Write a line to the log."""
         self.actions.append(Log(level, self.with_names(text)))
 

@@ -14,8 +14,9 @@ effect differs from Redis, or there is none, the directive's `note` says so.
 from collections.abc import Mapping
 from enum import Enum
 from types import MappingProxyType
-from typing import Any, NamedTuple, TypedDict, Unpack
+from typing import Any, Literal, NamedTuple, TypedDict, Unpack, get_args
 
+from pyredis.base.log_levels import LogThreshold
 from pyredis.config import checks as check
 from pyredis.config.ha_extensions import Extensions
 from pyredis.config.kinds import (
@@ -50,6 +51,45 @@ from pyredis.config.kinds import (
     YesNo,
 )
 from pyredis.protocol.specs.releases import NEWEST, RELEASES
+
+Supervision = Literal["upstart", "systemd", "auto", "no"]
+
+Permission = Literal["no", "yes", "local"]
+
+LogFormat = Literal["legacy", "logfmt", "json"]
+
+TimestampFormat = Literal["legacy", "iso8601", "milliseconds"]
+
+SyslogFacility = Literal[
+    "user", "local0", "local1", "local2", "local3", "local4", "local5", "local6", "local7"
+]
+
+EvictionPolicy = Literal[
+    "volatile-lru",
+    "volatile-lfu",
+    "volatile-random",
+    "volatile-ttl",
+    "volatile-lrm",
+    "allkeys-lru",
+    "allkeys-lfu",
+    "allkeys-random",
+    "allkeys-lrm",
+    "noeviction",
+]
+
+Scorer = Literal[
+    "BM25STD",
+    "BM25STD.NORM",
+    "BM25STD.TANH",
+    "BM25",
+    "TFIDF",
+    "TFIDF.DOCNORM",
+    "DISMAX",
+    "DOCSCORE",
+    "HAMMING",
+]
+
+ClientAuthentication = Literal["no", "yes", "optional"]
 
 
 class Mutability(Enum):
@@ -127,8 +167,11 @@ def size(
     return _row(Memory(low, high, clamp), default, options)
 
 
-def choice(default: str, names: str, **options: Unpack[DirectiveOptions]) -> Any:
-    return _row(Choice(names.split()), default, options)
+def choice(
+    default: str, synonyms: dict[str, str] | None = None, **options: Unpack[DirectiveOptions]
+) -> Any:
+    """Declare a directive whose values are those of its annotation, which is a `Literal`."""
+    return _row(Choice((), synonyms), default, options)
 
 
 def text(default: str, **options: Unpack[DirectiveOptions]) -> Any:
@@ -168,7 +211,7 @@ class Settings:
 
     # -- process and files
     daemonize: bool = yes_no(default=False, change=AT_START)
-    supervised: str = choice("no", "upstart systemd auto no", change=AT_START)
+    supervised: Supervision = choice("no", change=AT_START)
     pidfile: str = optional(change=AT_START)
     dir: str = special(Directory(), "/", change=PROTECTED, not_loading=True)
     databases: int = number(16, 1, change=AT_START)
@@ -208,8 +251,8 @@ class Settings:
     )
     bgsave_cpulist: str = optional(aliases=("bgsave_cpulist",), change=AT_START, note=_PINNED)
     disable_thp: bool = yes_no(default=True, change=AT_START)
-    oom_score_adj: str = special(
-        Choice(("no", "yes", "relative", "absolute"), {"relative": "yes"}), "no"
+    oom_score_adj: Literal["no", "yes", "relative", "absolute"] = choice(
+        "no", synonyms={"relative": "yes"}
     )
     oom_score_adj_values: tuple[int, ...] = special(OomScores(), (0, 200, 800))
     shutdown_timeout: int = number(10)
@@ -221,9 +264,9 @@ class Settings:
     )
     use_exit_on_panic: bool = yes_no(default=False, hidden=True)
     watchdog_period: int = number(0, hidden=True, note="No effect: there is no watchdog.")
-    enable_protected_configs: str = choice("no", "no yes local", change=AT_START)
-    enable_debug_command: str = choice("no", "no yes local", change=AT_START)
-    enable_module_command: str = choice("no", "no yes local", change=AT_START)
+    enable_protected_configs: Permission = choice("no", change=AT_START)
+    enable_debug_command: Permission = choice("no", change=AT_START)
+    enable_module_command: Permission = choice("no", change=AT_START)
     enable_debug_assert: bool = yes_no(
         default=False,
         change=AT_START,
@@ -232,16 +275,14 @@ class Settings:
     )
 
     # -- log
-    loglevel: str = choice("notice", "debug verbose notice warning nothing")
+    loglevel: LogThreshold = choice("notice")
     logfile: str = text("", change=AT_START)
-    log_format: str = choice("legacy", "legacy logfmt json")  # from Valkey, like the next
-    log_timestamp_format: str = choice("legacy", "legacy iso8601 milliseconds")
+    log_format: LogFormat = choice("legacy")  # from Valkey, like the next
+    log_timestamp_format: TimestampFormat = choice("legacy")
     hide_user_data_from_log: bool = yes_no(default=False)
     syslog_enabled: bool = yes_no(default=False, change=AT_START)
     syslog_ident: str = text("redis", change=AT_START)
-    syslog_facility: str = choice(
-        "local0", "user local0 local1 local2 local3 local4 local5 local6 local7", change=AT_START
-    )
+    syslog_facility: SyslogFacility = choice("local0", change=AT_START)
 
     # -- network and clients
     bind: tuple[str, ...] = special(Addresses(), ("*", "-::*"), always_applied=True)
@@ -282,16 +323,12 @@ class Settings:
     # -- access
     requirepass: str = special(Text(unset_by_empty=True, binary=True), "", sensitive=True)
     aclfile: str = text("", change=AT_START)
-    acl_pubsub_default: str = choice("resetchannels", "allchannels resetchannels")
+    acl_pubsub_default: Literal["allchannels", "resetchannels"] = choice("resetchannels")
     acllog_max_len: int = number(128, 0, LONG_MAX)
 
     # -- memory
     maxmemory: int = size(0, 0, ULONG_MAX)
-    maxmemory_policy: str = choice(
-        "noeviction",
-        "volatile-lru volatile-lfu volatile-random volatile-ttl volatile-lrm "
-        "allkeys-lru allkeys-lfu allkeys-random allkeys-lrm noeviction",
-    )
+    maxmemory_policy: EvictionPolicy = choice("noeviction")
     maxmemory_samples: int = number(5, 1, 64)
     maxmemory_eviction_tenacity: int = number(10, 0, 100)
     lfu_log_factor: int = number(10)
@@ -362,14 +399,13 @@ class Settings:
 
     # -- search
     search_default_dialect: int = number(1, 1, 2, note="Dialects 3 and 4 are not supported.")
-    search_default_scorer: str = choice(
-        "BM25STD",
-        "BM25STD BM25STD.NORM BM25STD.TANH BM25 TFIDF TFIDF.DOCNORM DISMAX DOCSCORE HAMMING",
-    )
+    search_default_scorer: Scorer = choice("BM25STD")
     search_max_prefix_expansions: int = number(200, 1)
     search_max_search_results: int = number(1_000_000)
     search_min_prefix: int = number(2, 1)
-    search_on_timeout: str = choice("fail", "fail", note="A query never returns a partial result.")
+    search_on_timeout: Literal["fail"] = choice(
+        "fail", note="A query never returns a partial result."
+    )
     search_timeout: int = number(1000, note="Redis has 500; queries take longer in Python.")
 
     # -- snapshots
@@ -382,8 +418,7 @@ class Settings:
     )
     rdbchecksum: bool = yes_no(default=True, change=AT_START)
     rdb_version: int = number(10, 9, 12, note="The format version in which snapshots are written.")
-    rdb_version_check: str = choice(
-        "strict",
+    rdb_version_check: Literal["strict"] = choice(
         "strict",
         note="All published versions are read, also those of Redis. A later one is refused.",
     )
@@ -393,7 +428,7 @@ class Settings:
     key_load_delay: int = number(0, INT_MIN, hidden=True)
     loading_process_events_interval_bytes: int = number(_MB // 2, 1024, hidden=True)
     stop_writes_on_bgsave_error: bool = yes_no(default=True)
-    sanitize_dump_payload: str = choice("no", "no yes clients", debug=True)
+    sanitize_dump_payload: Literal["no", "yes", "clients"] = choice("no", debug=True)
 
     # -- append-only file
     appendonly: bool = yes_no(default=False, not_loading=True)
@@ -401,7 +436,7 @@ class Settings:
         Text(check=check.appendfilename), "appendonly.aof", change=AT_START
     )
     appenddirname: str = special(Text(check=check.appenddirname), "appendonlydir", change=AT_START)
-    appendfsync: str = choice("everysec", "everysec always no")
+    appendfsync: Literal["everysec", "always", "no"] = choice("everysec")
     no_appendfsync_on_rewrite: bool = yes_no(default=False)
     auto_aof_rewrite_percentage: int = number(100)
     auto_aof_rewrite_min_size: int = size(64 * _MB)
@@ -441,11 +476,11 @@ class Settings:
         hidden=True,
         note="The minimum interval in seconds between the starts of two diskless snapshots.",
     )
-    repl_diskless_load: str = choice(
-        "disabled", "disabled on-empty-db swapdb flushdb", debug=True, not_loading=True
+    repl_diskless_load: Literal["disabled", "on-empty-db", "swapdb", "flushdb"] = choice(
+        "disabled", debug=True, not_loading=True
     )
-    dual_channel_replication_enabled: str = choice(
-        "no", "no", note="A full sync uses one connection."
+    dual_channel_replication_enabled: Literal["no"] = choice(
+        "no", note="A full sync uses one connection."
     )
     repl_ping_replica_period: int = number(10, 1, aliases=("repl-ping-slave-period",))
     repl_timeout: int = number(60, 1)
@@ -509,9 +544,8 @@ class Settings:
     import_mode: bool = yes_no(default=False)  # from Valkey: see CLIENT IMPORT-SOURCE
     min_replicas_to_write: int = number(0, aliases=("min-slaves-to-write",))
     min_replicas_max_lag: int = number(10, aliases=("min-slaves-max-lag",))
-    propagation_error_behavior: str = choice(
+    propagation_error_behavior: Literal["ignore", "panic", "panic-on-replicas"] = choice(
         "ignore",
-        "ignore panic panic-on-replicas",
         note="With ignore, a replica still stops at the command, and requests a full sync.",
     )
     close_on_replica_write: bool = yes_no(
@@ -528,9 +562,8 @@ class Settings:
     cluster_ping_interval: int = number(0, 0, LONG_MAX, hidden=True)  # 0: half the node timeout
     cluster_manual_failover_timeout: int = number(5000, 1)  # from Valkey, like the next
     cluster_blacklist_ttl: int = number(60, 0, UINT_MAX)
-    cluster_config_save_behavior: str = choice(
+    cluster_config_save_behavior: Literal["sync", "best-effort"] = choice(
         "best-effort",
-        "sync best-effort",
         note="Valkey's default is sync: to exit if nodes.conf cannot be written. "
         "Without the extension `full-disk` the node always exits.",
     )
@@ -570,7 +603,7 @@ class Settings:
     cluster_announce_port: int = tcp_port()
     cluster_announce_tls_port: int = tcp_port()
     cluster_announce_bus_port: int = tcp_port()
-    cluster_preferred_endpoint_type: str = choice("ip", "ip hostname unknown-endpoint")
+    cluster_preferred_endpoint_type: Literal["ip", "hostname", "unknown-endpoint"] = choice("ip")
 
     # -- TLS
     tls_port: int = tcp_port()
@@ -583,8 +616,8 @@ class Settings:
     tls_dh_params_file: str = tls_file()
     tls_ca_cert_file: str = tls_file()
     tls_ca_cert_dir: str = tls_file()
-    tls_auth_clients: str = choice("yes", "no yes optional")
-    tls_auth_clients_user: str = choice("off", "CN URI off")
+    tls_auth_clients: ClientAuthentication = choice("yes")
+    tls_auth_clients_user: Literal["CN", "URI", "off"] = choice("off")
     tls_auto_reload_interval: int = number(0)  # from Valkey
     tls_replication: bool = yes_no(default=False)
     tls_cluster: bool = yes_no(default=False)
@@ -600,12 +633,15 @@ class Settings:
 
 
 def _rows() -> tuple[Directive, ...]:
-    """Remove the declarations from `Settings` and return them with their names filled in."""
+    """Remove the declarations from `Settings` and return them with their names and choices."""
     rows = []
     for attribute, row in list(vars(Settings).items()):
         if isinstance(row, Directive):
             name = row.name or attribute.replace("_", "-")
-            rows.append(row._replace(attribute=attribute, name=name))
+            kind = row.kind
+            if isinstance(kind, Choice) and not kind.names:
+                kind = Choice(get_args(Settings.__annotations__[attribute]), kind.synonyms)
+            rows.append(row._replace(attribute=attribute, name=name, kind=kind))
             delattr(Settings, attribute)
     return tuple(rows)
 

@@ -9,9 +9,11 @@ one.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Literal, Protocol
 
 from pyredis.protocol.resp import Error
+
+Crash = Literal["segfault", "panic", "assert", "oom"]
 
 _NO_PROCESS = "ERR this server does not run in its own process"
 
@@ -105,8 +107,8 @@ class Host:
         """
         raise Error(_NO_PROCESS)
 
-    def crash(self, how: str) -> None:
-        """Crash the process; ``how`` is ``segfault``, ``panic``, ``assert`` or ``oom``.
+    def crash(self, how: Crash) -> None:
+        """Crash the process in the way that ``how`` names.
 
         Raises Error if the server has no process of its own.
         """

@@ -10,6 +10,7 @@ from pyredis.protocol.quoting import quote
 from pyredis.protocol.resp import Error, Simple
 
 if TYPE_CHECKING:
+    from pyredis.base.log_levels import LogLevel
     from pyredis.engine.sessions.session import Session
 
 _ERROR_KINDS_MAX: Final = 128
@@ -19,7 +20,7 @@ _TOO_MANY: Final = "ERRORSTATS_DISABLED"
 class Stats:
     """The server's counters for INFO, since its start or since CONFIG RESETSTAT."""
 
-    def __init__(self, log: Callable[[str, str], None]) -> None:
+    def __init__(self, log: Callable[[LogLevel, str], None]) -> None:
         self._log = log
         self.errors: Counter[str] = Counter()
         self.denied: Counter[str] = Counter()  # by the reason in the ACL log

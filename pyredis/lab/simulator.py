@@ -15,13 +15,14 @@ from pyredis.lab.run.kinds import REPLICATION, DeploymentKind
 from pyredis.lab.run.safeguards import without
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.scenario.vocabulary import Deployment
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Trace
 
 T = TypeVar("T")
 
 _BATCH: Final = 20  # the most seeds that a worker process gets at once
-KINDS: Final[dict[str, DeploymentKind]] = {
+KINDS: Final[dict[Deployment, DeploymentKind]] = {
     kind.name: kind for kind in (REPLICATION, SENTINELS, CLUSTERS, RAFT)
 }
 """The kinds of deployment, by the value of ``Scenario.kind``."""

@@ -9,7 +9,7 @@ from random import Random
 from typing import Any, Final, cast
 
 from pyredis.raft.actions import Action, Save, Send
-from pyredis.raft.contract import Call, Contract, Effects, Variables
+from pyredis.raft.contract import Call, Contract, Effects, Method, Variables
 from pyredis.raft.log import Log
 from pyredis.raft.messages import AppendEntries, AppendEntriesReply, RequestVote, RequestVoteReply
 from pyredis.raft.rules import Raft, Role
@@ -53,7 +53,7 @@ class Adapter(Raft, ABC):
             dict(self.match_index),
         )
 
-    def _forward(self, method: str, *arguments: object) -> object:
+    def _forward(self, method: Method, *arguments: object) -> object:
         effects = self.perform(Call(method, arguments, self._take_assignments()))
         self._reported = effects.variables
         vars(self).update(effects.variables._asdict())

@@ -9,7 +9,7 @@ other value raises a ``ContractError`` that names the variable and its range.
 import math
 import reprlib
 from collections.abc import Mapping, MutableMapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple, get_args
 
 from pyredis.base.interfaces.machine import Decision
 from pyredis.raft.actions import Action, Save, Send
@@ -23,7 +23,7 @@ from pyredis.raft.messages import (
 )
 from pyredis.raft.rules import Role
 
-METHODS: Final = (
+Method = Literal[
     "persist",
     "reset_election_timer",
     "become_follower",
@@ -35,8 +35,9 @@ METHODS: Final = (
     "on_command",
     "on_append_entries",
     "on_append_entries_reply",
-)
+]
 """The methods that a driver calls."""
+METHODS: Final[tuple[Method, ...]] = get_args(Method)
 
 _NUMBER_LIMIT: Final = 1 << 63  # of the wire format
 
@@ -63,7 +64,7 @@ class Variables(NamedTuple):
 class Call(NamedTuple):
     """A call of one of ``METHODS``."""
 
-    method: str
+    method: Method
     arguments: tuple[Any, ...]
     assignments: dict[str, Any]
     """What the driver has set since the last call, by variable. Of a dict, only the set items."""

@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pyredis.base.interfaces.machine import Address
+    from pyredis.base.log_levels import LogLevel
 
 _SECOND_MS: Final = 1000  # the period of connection attempts, acknowledgements and newlines
 _FULL_RESYNC: Final = re.compile(rb"\+FULLRESYNC ([0-9A-Za-z]{40}) (\d{1,18})\Z")
@@ -643,7 +644,7 @@ class Replica:
         self._send(b"PSYNC", b"?", b"%d" % NO_OFFSET)
         self._may_ask_again = False
 
-    def _abort_attempt(self, level: str, text: str) -> None:
+    def _abort_attempt(self, level: LogLevel, text: str) -> None:
         """Log ``text`` and end the attempt, after an unacceptable reply from the primary."""
         self._log(level, text)
         self._fail(text)
@@ -656,7 +657,7 @@ class Replica:
         assert state in allowed, (self.state, state)
         self.state = state
 
-    def _log(self, level: str, text: str) -> None:
+    def _log(self, level: LogLevel, text: str) -> None:
         self._out.append(Log(level, text))
 
     def _take_outputs(self) -> list[Outcome]:

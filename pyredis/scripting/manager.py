@@ -17,7 +17,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from pyredis.base.defects import traceback_lines
 from pyredis.base.interfaces.machine import Address
@@ -41,6 +41,7 @@ from pyredis.scripting.run import (
 from pyredis.scripting.shebang import read_script
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.unit import FeedKind
     from pyredis.engine.acl.enforcer import AclEnforcer
     from pyredis.engine.context import Context
     from pyredis.engine.engine import Engine
@@ -77,7 +78,11 @@ _SHORT_HOOK_INTERVAL: Final = 100  # the hook interval when instructions are slo
 _CACHED_MAX: Final = 500  # scripts cached by EVAL
 _SCRIPT_BYTES: Final = 300  # the overhead of a script or function, without its source
 _LIBRARY_BYTES: Final = 200
-_FEED_KINDS: Final = {0: "none", REPLICATE_AOF: "aof", REPLICATE_REPLICAS: "replicas"}
+_FEED_KINDS: Final[dict[int, FeedKind | Literal["none"]]] = {
+    0: "none",
+    REPLICATE_AOF: "aof",
+    REPLICATE_REPLICAS: "replicas",
+}
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
 
 

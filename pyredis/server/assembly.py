@@ -28,7 +28,7 @@ from pyredis.commands.table import command_table
 from pyredis.config.config import Config, ConfigError, LineError, encode
 from pyredis.config.file import CommandLine, Files, Hook, Loader, rewrite_file
 from pyredis.engine.acl.users import AclError, check_config_user
-from pyredis.engine.engine import Engine, LogFn
+from pyredis.engine.engine import Engine, LogFn, ServerMode
 from pyredis.engine.host import Host
 from pyredis.node.node import DataNode, Node
 from pyredis.persistence.loading import LoadError
@@ -63,7 +63,7 @@ class Ports:
 class NodeKind(Generic[N]):
     """A kind of server: its default settings, its commands and its components."""
 
-    mode: ClassVar[str] = "standalone"
+    mode: ClassVar[ServerMode] = "standalone"
 
     @staticmethod
     def set_defaults(config: Config) -> None:

@@ -21,6 +21,7 @@ from pyredis.config.file import (
     parse_command_line,
     resolve_dir,
 )
+from pyredis.engine.engine import ServerMode
 from pyredis.server import assembly
 from pyredis.server.process import process
 from pyredis.server.process.log import Log
@@ -170,7 +171,7 @@ def open_log(config: Config) -> Log:
     return log
 
 
-def start_up_text(mode: str, config: Config, log: Log) -> None:
+def start_up_text(mode: ServerMode, config: Config, log: Log) -> None:
     """Log the mode and port, as a banner on a terminal or with ``always-show-logo``."""
     port = config.port or config.tls_port
     to_terminal = not (config.logfile or config.syslog_enabled) and sys.stdout.isatty()

@@ -22,6 +22,7 @@ from pyredis.base.system.watchdog import Watchdog
 from pyredis.config.kinds import encode
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.actions.network import RouteChange
+from pyredis.lab.scenario.vocabulary import Deployment
 from pyredis.local import Member, NodeSpec, StartError, State
 from pyredis.local.process import START_S
 from pyredis.protocol.client.blocking import Target, tls_context
@@ -42,7 +43,9 @@ class ObservedGroup(ABC):
     A subclass puts the faults of the network into effect. ``close`` must be called in the end.
     """
 
-    def __init__(self, kind: str, clients: Sequence[str], home: Path, keep: Path | None) -> None:
+    def __init__(
+        self, kind: Deployment, clients: Sequence[str], home: Path, keep: Path | None
+    ) -> None:
         """Create an empty group; ``kind`` is as in ``Scenario.kind``. Raises OSError.
 
         The files go into ``keep``, or else into the directory ``home``, which is removed at the

@@ -11,7 +11,8 @@ import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple
 
-from pyredis.testbed.probes.hub import Directory
+from pyredis.lab.story.format import NodeRole
+from pyredis.testbed.probes.hub import Directory, ReportKind
 
 
 class _Decision(NamedTuple):
@@ -25,7 +26,7 @@ class _Decision(NamedTuple):
 # For example: "4711:M 01 Jan 2026 12:00:00.000 * Failover election won"
 _LINE: Final = re.compile(r"\d+:(?P<role>[MSX]) \d+ \w+ \d+ [\d:.]+ [-.*#] (?P<text>.*)")
 _DIGITS_MAX: Final = 19  # of a number; a node ID may consist of digits too, but is longer
-_ROLES: Final = {"M": "primary", "S": "replica", "X": "sentinel"}
+_ROLES: Final[dict[str, NodeRole]] = {"M": "primary", "S": "replica", "X": "sentinel"}
 _AT: Final = r"(?P<{}>\S+ \d+)"  # a host and a port, as the field with the given name
 _GROUP: Final = rf"master (?P<group>\S+) {_AT.format('member')}"
 _MEMBER: Final = rf"\S+ \S+ {_AT.format('member')} @ (?P<group>\S+)"
@@ -114,7 +115,7 @@ class LogReader:
         self._suspects: set[str] = set()
         self._failed: set[str] = set()
 
-    def reports(self, line: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    def reports(self, line: str) -> Iterator[tuple[ReportKind, dict[str, Any]]]:
         """Yield the kind and the data of each report that follows from a line."""
         if (match := _LINE.match(line)) is None:  # a banner, or a line of a child process
             return
@@ -133,7 +134,7 @@ class LogReader:
         is_number = word.isdigit() and len(word) <= _DIGITS_MAX
         return int(word) if is_number else self._names.named(word.replace(" ", ":"))
 
-    def _on_line(self, role: str, text: str) -> dict[str, Any]:
+    def _on_line(self, role: NodeRole, text: str) -> dict[str, Any]:
         """Return what a line tells of the node's role and link. A restart resets its view."""
         if role == "primary" or _PROMOTED.match(text):
             return {"role": "primary", "primary": None, "link": False}

@@ -25,9 +25,10 @@ if TYPE_CHECKING:
 
     from pyredis.lab.clients.load import Load
     from pyredis.lab.run.narrator import Answer
+    from pyredis.lab.scenario.vocabulary import Deployment
     from pyredis.lab.story.decisions import DecisionRecord
     from pyredis.lab.story.format import Event, Outage, StateChange, Story
-    from pyredis.testbed.probes.hub import Report
+    from pyredis.testbed.probes.hub import Report, ReportKind
 
 _ANSWERS: Final = {
     "VoteGranted": "ElectionStarted",
@@ -50,7 +51,7 @@ _SAMPLED: Final = {"offset", "log", "commit", "matches", "nexts", "held", "deadl
 class LiveRecorder(StoryBuilder):
     """The recorder of one deployment of real processes."""
 
-    def __init__(self, title: str, kind: str, nodes: Iterable[StoryNode]) -> None:
+    def __init__(self, title: str, kind: Deployment, nodes: Iterable[StoryNode]) -> None:
         """Begin a story of these servers; ``kind`` is as in ``format.Story``."""
         super().__init__(EventLog(lambda: self.now_us), kind)
         self.now_us = 0
@@ -72,7 +73,7 @@ class LiveRecorder(StoryBuilder):
             self._thin_out()
         return self.events[known:]
 
-    def apply(self, kind: str, name: str, data: dict[str, Any]) -> None:
+    def apply(self, kind: ReportKind, name: str, data: dict[str, Any]) -> None:
         """Record a report at the current time. These are the kinds, and the keys of ``data``:
 
         fault      action, nodes, and optionally line

@@ -28,6 +28,7 @@ from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.connection import Connection, ReplyPosition
 from pyredis.lab.clients.counters import client_count
 from pyredis.lab.clients.load import NEVER_US
+from pyredis.lab.measures import Measure
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.base import ServerAction
 from pyredis.lab.scenario.actions.cluster import ClusterAction
@@ -319,7 +320,7 @@ class RealRun(Servers):
 
     # Conditions
 
-    def count(self, what: str, name: str = "") -> int | str:
+    def count(self, what: Measure, name: str = "") -> int | str:
         """Return the counter ``what``, or a string that explains why there is nothing to count."""
         clients = [each for each in self.clients if name in ("", each.name)]
         if (found := client_count(what, clients, self.world.now_us)) is not None:

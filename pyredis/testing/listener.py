@@ -50,6 +50,8 @@ if TYPE_CHECKING:
     from pyredis.testing.node import InProcessNode
     from pyredis.testing.runtime import Runtime
 
+PortMode = Literal["accept", "refuse", "ignore"]
+
 _READ_BYTES: Final = 64 * 1024  # for a larger buffer, malloc would map new memory at each read
 _BACKLOG: Final = 511
 _FILLERS: Final = 3  # more connections than any system queues for a backlog of 1
@@ -239,12 +241,12 @@ class Port:
         self._is_unix = isinstance(self._address, str)
         self.name: int | str = self._address if self._is_unix else self._address[1]
         self._fillers: list[Socket] = []
-        self._mode = "refuse"
+        self._mode: PortMode = "refuse"
         self._listener = Listener.of(node.runtime)
         self._listener.ports.append(self)
         node.ports.append(self)
 
-    def set_mode(self, mode: Literal["accept", "refuse", "ignore"]) -> None:
+    def set_mode(self, mode: PortMode) -> None:
         """Set what happens to an attempt to connect."""
         mode = mode if self._owns_address else "accept"
         if mode == self._mode:

@@ -16,6 +16,7 @@ from time import sleep
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from pyredis.base.interfaces.machine import Address, Connect, Lost
+from pyredis.base.log_levels import LEVELS, LogLevel
 from pyredis.base.starting import importing
 from pyredis.base.system.sockets import error_text
 from pyredis.config.config import TABLE, Config, ConfigError, encode
@@ -58,7 +59,6 @@ _OF_THE_PORT: Final = (
 )
 _NO_MEMORY: Final = {"maxmemory": "1", "maxmemory-policy": "noeviction"}
 _LOG_LINES: Final = 200
-_LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 
 
 class InProcessHost(Host):
@@ -371,8 +371,8 @@ class InProcessNode:
         if self.ports:
             raise ConfigError("a server inside a test cannot change its port or TLS settings")
 
-    def _log(self, config: Config, level: str, text: str) -> None:
-        if _LEVELS.index(level) >= _LEVELS.index(config.loglevel):
+    def _log(self, config: Config, level: LogLevel, text: str) -> None:
+        if LEVELS.index(level) >= LEVELS.index(config.loglevel):
             self.log.append(text)
             current.log.append(f"{config.port or config.tls_port}: {text}")
 

@@ -19,7 +19,7 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple, get_args
 
 from pyredis.base.quorum import majority
 from pyredis.base.system import files, processes
@@ -36,7 +36,8 @@ from pyredis.tools.cluster import rejoin
 from pyredis.tools.cluster.views import View, read_view
 from pyredis.tools.console import Arguments, ToolError, cause, exit_on_signals
 
-ROLES: Final = ("node", "sentinel", "cluster")
+Role = Literal["node", "sentinel", "cluster"]
+ROLES: Final[tuple[Role, ...]] = get_args(Role)
 NODE_PORT: Final = 6379
 SENTINEL_PORT: Final = 26379
 GROUP: Final = "mymaster"
@@ -76,7 +77,7 @@ in localhost:6380. The name of the group is mymaster.
 class Settings(NamedTuple):
     """The description of a server, from the environment variables in the command's help."""
 
-    role: str
+    role: Role
     name: str
     sentinels: tuple[str, ...]
     first_primary: str
@@ -117,8 +118,11 @@ def _node_name(host: str, port: object) -> str:
 
 def read_settings(environment: Mapping[str, str]) -> Settings:
     """Return the settings in these environment variables. Raises ToolError."""
+    role = environment.get("PYREDIS_ROLE", "node")
+    if role not in ROLES:
+        raise ToolError(f"PYREDIS_ROLE must be one of: {', '.join(ROLES)}.")
     settings = Settings(
-        role=environment.get("PYREDIS_ROLE", "node"),
+        role=role,
         name=environment.get("PYREDIS_NAME", ""),
         sentinels=tuple(environment.get("PYREDIS_SENTINELS", "").replace(",", " ").split()),
         first_primary=environment.get("PYREDIS_PRIMARY", ""),
@@ -127,8 +131,6 @@ def read_settings(environment: Mapping[str, str]) -> Settings:
         password=environment.get("REDISCLI_AUTH", ""),
         peers=tuple(environment.get("PYREDIS_PEERS", "").replace(",", " ").split()),
     )
-    if settings.role not in ROLES:
-        raise ToolError(f"PYREDIS_ROLE must be one of: {', '.join(ROLES)}.")
     required = ["REDISCLI_AUTH"]
     if settings.role != "node" or settings.sentinels:
         required.append("PYREDIS_NAME")

@@ -6,7 +6,7 @@ keeps the books: it records what the modules in ``rules/`` decide, and reports i
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 from pyredis.base.timers import NEVER
 from pyredis.sentinel.model import events
@@ -36,6 +36,7 @@ from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Vote, VoteRecord
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from pyredis.base.log_levels import LogLevel
     from pyredis.sentinel.model.messages import Hello
     from pyredis.sentinel.model.settings import GroupSettings
     from pyredis.sentinel.model.shared import Shared
@@ -484,7 +485,9 @@ class Group:
             since = "the primary stopped answering"
         attempt.set_outcome(f"promoted {self.target.name}, {took_ms} ms after {since}")
 
-    def run_reconfig_script(self, role: str, old: MonitoredNode, new: MonitoredNode) -> None:
+    def run_reconfig_script(
+        self, role: Literal["leader", "observer"], old: MonitoredNode, new: MonitoredNode
+    ) -> None:
         """Run the ``client-reconfig-script``, as the "leader" or an "observer"."""
         if script := self.settings.client_reconfig_script:
             addresses = self.host_of(old), str(old.port), self.host_of(new), str(new.port)
@@ -515,11 +518,13 @@ class Group:
         if message := notification(event, self.as_member(primary), self.as_member(old_primary)):
             self.publish(*message)
 
-    def notify(self, level: str, channel: str, instance: Instance, tail: str = "") -> None:
+    def notify(self, level: LogLevel, channel: str, instance: Instance, tail: str = "") -> None:
         """Publish a notification about a member, followed by ``tail``."""
         self.publish(level, channel, self.describe(instance) + (f" {tail}" if tail else ""))
 
-    def notify_reconf(self, level: str, channel: str, replica: MonitoredNode | None = None) -> None:
+    def notify_reconf(
+        self, level: LogLevel, channel: str, replica: MonitoredNode | None = None
+    ) -> None:
         """Publish a notification of the state ``reconf_slaves``, about a replica or the failover.
 
         As in Redis, it names the old primary.
@@ -528,7 +533,7 @@ class Group:
         member = old if replica is None else self.as_member(replica)
         self.publish(level, channel, describe(member, self.name, old))
 
-    def publish(self, level: str, channel: str, text: str) -> None:
+    def publish(self, level: LogLevel, channel: str, text: str) -> None:
         """Log and publish a notification. Redis: ``sentinelEvent``.
 
         One of level "warning" also runs the group's notification script.

@@ -8,6 +8,7 @@ such as ``+set``, have no typed event; the rules publish them directly with ``Gr
 
 from typing import Final, NamedTuple
 
+from pyredis.base.log_levels import LogLevel
 from pyredis.sentinel.model import events
 from pyredis.sentinel.model.events import (
     AbortReason,
@@ -22,7 +23,7 @@ from pyredis.sentinel.model.failover import Mode, Transition
 class Notification(NamedTuple):
     """A log line and Pub/Sub message. Redis: the arguments of ``sentinelEvent``."""
 
-    level: str
+    level: LogLevel
     channel: str
     text: str
 
@@ -63,7 +64,7 @@ def notification(event: GroupEvent, primary: Member, old_primary: Member) -> Not
     about the leader's reconfiguration of replicas name.
     """
 
-    def about(level: str, channel: str, member: Member, tail: str = "") -> Notification:
+    def about(level: LogLevel, channel: str, member: Member, tail: str = "") -> Notification:
         return Notification(level, channel, describe(member, event.group, primary) + tail)
 
     match event:

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
+from pyredis.base.log_levels import LogLevel
 from pyredis.base.timers import NEVER
 from pyredis.sentinel.model.actions import KillScript, Outbox, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.settings import Periods
@@ -37,7 +38,7 @@ class Scripts:
     """The queue of script jobs, with their timeouts and retries."""
 
     def __init__(
-        self, outbox: Outbox, periods: Periods, publish: Callable[[str, str, str], None]
+        self, outbox: Outbox, periods: Periods, publish: Callable[[LogLevel, str, str], None]
     ) -> None:
         self.jobs: list[Job] = []
         self.deadline_ms: int | None = None

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from pyredis.base.interfaces.system import Rng
+    from pyredis.base.log_levels import LogLevel
     from pyredis.sentinel.model.group import Group
     from pyredis.sentinel.model.instances import MonitoredNode
 
@@ -86,11 +87,11 @@ class Shared:
         """All groups that this Sentinel monitors."""
         return self.owner.groups.values()
 
-    def log(self, level: str, text: str) -> None:
+    def log(self, level: LogLevel, text: str) -> None:
         """Write a line to the log."""
         self.outbox.actions.append(Log(level, text))
 
-    def publish(self, level: str, event: str, payload: str) -> None:
+    def publish(self, level: LogLevel, event: str, payload: str) -> None:
         """Write to the log, and publish to clients that have subscribed to this event."""
         self.log(level, f"{event} {payload}")
         if level != "debug":

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from itertools import zip_longest
 from typing import Final, NoReturn
 
+from pyredis.base.log_levels import LEVELS
 from pyredis.base.quorum import majority
 from pyredis.config import ha_extensions
 from pyredis.config.config import ConfigError, encode
@@ -29,7 +30,6 @@ from pyredis.sentinel.rules import election, epochs, monitoring, selection
 from pyredis.sentinel.rules.failover import end as end_failover
 
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,18}")
-_LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f]")
 
 
@@ -285,7 +285,7 @@ SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
     "announce-port": ("announce_port", lambda value: _integer(value, 0, PORT_MAX)),
     "sentinel-user": ("sentinel_user", str),
     "sentinel-pass": ("sentinel_pass", str),
-    "loglevel": ("loglevel", lambda value: value.lower() if value.lower() in _LEVELS else None),
+    "loglevel": ("loglevel", lambda value: value.lower() if value.lower() in LEVELS else None),
     "ha-extensions": ("ha_extensions", _extensions_setting),
     "ha-data-wait": ("ha_data_wait", lambda value: _integer(value, -1)),
 }

@@ -5,6 +5,7 @@ member are strings, and its timestamps are given as the milliseconds since the e
 """
 
 from collections.abc import Iterator
+from typing import Literal
 
 from pyredis.config.config import encode
 from pyredis.sentinel.machine import Sentinel
@@ -125,7 +126,7 @@ def _peer(group: Group, now_ms: int, peer: Peer) -> Pairs:
     yield "voted-leader-epoch", peer.reported_vote.epoch
 
 
-def primary_status(group: Group) -> str:
+def primary_status(group: Group) -> Literal["ok", "sdown", "odown"]:
     """Return the state of a group's primary: ``ok``, ``sdown`` or ``odown``."""
     if group.odown_since_ms is not None:
         return "odown"

@@ -39,6 +39,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
+from pyredis.base.log_levels import LogLevel
+
 
 @dataclass(frozen=True, slots=True)
 class Address:
@@ -137,7 +139,7 @@ Action = Connect | Send | Close | Hold | Resume
 class Log(NamedTuple):
     """Action: write a line to the server's log. ``level`` is a value of ``loglevel``."""
 
-    level: str
+    level: LogLevel
     text: str
 
 

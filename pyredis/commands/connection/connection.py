@@ -15,6 +15,7 @@ from pyredis.commands.server.modules import modules_of
 from pyredis.config import kinds
 from pyredis.engine.acl.users import DEFAULT
 from pyredis.engine.context import Context
+from pyredis.engine.engine import Role, ServerMode
 from pyredis.engine.sessions.session import REPLY_ON, REPLY_SKIP
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import OK, PONG, Error, Reply, Simple, Wire, encode
@@ -152,7 +153,9 @@ def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> R
 
 
 @lru_cache(maxsize=8)
-def _greeting(release: Release, mode: str, role: str, zone: str, resp3: bool) -> list[bytes]:
+def _greeting(
+    release: Release, mode: ServerMode, role: Role, zone: str, resp3: bool
+) -> list[bytes]:
     """Return the encoded reply of HELLO in two parts: before and after the client's ID."""
     fields = {
         b"server": release.server_name.encode(),

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from string import Template
-from typing import Any, ClassVar, Final, NamedTuple
+from typing import Any, ClassVar, Final, Literal, NamedTuple
 
 from pyredis.course.exercises.rules import RULES, comparable
 from pyredis.lab.run.validation import check_config
@@ -79,7 +79,7 @@ class Planned(NamedTuple):
 class Exercise:
     """The fields and methods that all kinds of exercise share."""
 
-    kind: ClassVar[str]
+    kind: ClassVar[Literal["write", "configure", "attack", "predict", "client", "monitor", "raft"]]
     suffix: ClassVar[str] = ".txt"  # of a submission
 
     name: str

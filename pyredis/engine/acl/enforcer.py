@@ -25,7 +25,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.config.kinds import encode
-from pyredis.engine.acl.log import AclLog
+from pyredis.engine.acl.log import AclLog, DenialContext
 from pyredis.engine.acl.rules import READ, WRITE, Denial
 from pyredis.engine.acl.user import User
 from pyredis.engine.acl.users import DEFAULT, Acl, AclError
@@ -110,7 +110,7 @@ class AclEnforcer:
         """
         engine = self._engine
         if not self._acl.authenticate(name, password):
-            context = "multi" if engine.ks.unit.depth else "toplevel"
+            context: DenialContext = "multi" if engine.ks.unit.depth else "toplevel"
             if context == "toplevel":
                 session.last_command = engine.table.entries[command]
             self._record(session, "auth", context, command.encode(), name)
@@ -177,7 +177,7 @@ class AclEnforcer:
         if denial is None:
             return None
         session.last_command = entry
-        context = "toplevel" if session.multi is None else "multi"
+        context: DenialContext = "toplevel" if session.multi is None else "multi"
         return Error(b"NOPERM " + self._log_denial(session, denial, entry, argv, context))
 
     def refusal_at_exec(self, session: Session, entry: Entry, argv: list[bytes]) -> Error | None:
@@ -239,7 +239,7 @@ class AclEnforcer:
         denial: Denial,
         entry: Entry,
         argv: list[bytes],
-        context: str,
+        context: DenialContext,
     ) -> bytes:
         """Record a denial in the ACL log and return its error message."""
         assert session.user is not None
@@ -250,7 +250,7 @@ class AclEnforcer:
         return denial_text(session.user, denial, entry, argv)
 
     def _record(
-        self, session: Session, reason: str, context: str, what: bytes, user: bytes
+        self, session: Session, reason: str, context: DenialContext, what: bytes, user: bytes
     ) -> None:
         engine = self._engine
         engine.stats.denied[reason] += 1

@@ -12,7 +12,9 @@ from __future__ import annotations
 from collections import deque
 from dataclasses import dataclass
 from itertools import islice
-from typing import Final
+from typing import Final, Literal
+
+DenialContext = Literal["toplevel", "multi", "lua"]
 
 _GROUPING_WINDOW: Final = 10
 _GROUPED_MS: Final = 60_000
@@ -22,13 +24,12 @@ _GROUPED_MS: Final = 60_000
 class AclLogEntry:
     """One entry of ACL LOG: a denied command or a failed authentication.
 
-    ``reason`` is command, key, channel, database, auth or tls-cert; ``context`` is toplevel, multi
-    or lua.
+    ``reason`` is command, key, channel, database, auth or tls-cert.
     """
 
     number: int
     reason: str
-    context: str
+    context: DenialContext
     object: bytes
     user: bytes
     client: bytes  # as CLIENT LIST shows it
@@ -62,7 +63,7 @@ class AclLog:
         now_ms: int,
         monotonic_ms: int,
         reason: str,
-        context: str,
+        context: DenialContext,
         what: bytes,
         user: bytes,
         client: bytes,

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pyredis.data.keyspace.indexes import all_keys, expiring_keys
 
 if TYPE_CHECKING:
+    from pyredis.config.table import EvictionPolicy
     from pyredis.data.keyspace.database import Database
     from pyredis.data.keyspace.keyspace import Keyspace
 
@@ -42,7 +43,7 @@ class Sampler:
 
     __slots__ = ("_is_volatile", "_ks", "_last_db_index", "_may_evict", "_order", "pool")
 
-    def __init__(self, ks: Keyspace, policy: str) -> None:
+    def __init__(self, ks: Keyspace, policy: EvictionPolicy) -> None:
         """Start with an empty pool. ``policy`` is a value of ``maxmemory-policy``."""
         scope, _, order = policy.partition("-")
         self._ks = ks

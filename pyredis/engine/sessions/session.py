@@ -309,8 +309,8 @@ class Session:
         return self.monitor or (self.replica is not None and self.replica.attached)
 
     @property
-    def kind(self) -> str:
-        """The client type: "normal", "replica", "pubsub", or "master" for the primary's link."""
+    def kind(self) -> Literal["normal", "replica", "pubsub", "master"]:
+        """The client type. It is "master" for the primary's link."""
         if self.replica is not None and self.replica.attached:
             return "replica"
         if self.from_primary:

@@ -10,6 +10,7 @@ from pyredis.lab.clients.outages import longest_outage_us
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.measures import Measure
 
 NO_CACHE: Final = "no client has the option 'cache'"
 NO_CLIENT: Final = "no client runs, so there can be no outage"
@@ -18,7 +19,7 @@ NO_WAIT: Final = "no client has the option 'wait'"
 NO_LOCK: Final = "no client has the option 'lock'"
 
 
-def client_count(what: str, clients: Sequence[SimClient], now_us: int) -> int | str | None:
+def client_count(what: Measure, clients: Sequence[SimClient], now_us: int) -> int | str | None:
     """Return a counter of these clients, or the reason why there is nothing to count.
 
     Durations are in microseconds. Return None if ``what`` is not one of these counters.
@@ -51,7 +52,7 @@ def _count_operations(clients: Sequence[SimClient], *statuses: str) -> int | str
     return sum(op.status in statuses for user in users for op in user.operations)
 
 
-def _cache_count(what: str, clients: Sequence[SimClient]) -> int | str:
+def _cache_count(what: Measure, clients: Sequence[SimClient]) -> int | str:
     caches = [client.cache for client in clients if client.cache is not None]
     if not caches:
         return NO_CACHE
@@ -60,7 +61,7 @@ def _cache_count(what: str, clients: Sequence[SimClient]) -> int | str:
     return sum(cache.queries for cache in caches)
 
 
-def _lock_count(what: str, clients: Sequence[SimClient]) -> int | str:
+def _lock_count(what: Measure, clients: Sequence[SimClient]) -> int | str:
     locks = [client.lock for client in clients if client.lock is not None]
     if not locks:
         return NO_LOCK

@@ -3,7 +3,7 @@
 from itertools import groupby
 from typing import Final, TypedDict
 
-from pyredis.lab.history.operations import NEVER, History, Operation, Verdict
+from pyredis.lab.history.operations import NEVER, History, Operation, Status, Verdict
 from pyredis.lab.history.verdicts import STEPS, linearizable, monotonic_reads, read_your_writes
 
 _BARS_MAX: Final = 1500
@@ -25,7 +25,7 @@ class Bar(TypedDict):
     call_label: str  # the function with its arguments
     label: str  # the call with its outcome
     key: str
-    status: str  # "ok", "fail", "refused", or "info" without a reply
+    status: Status
     node: str  # the server that replied; "" if it is unknown
     call: int  # the numbers of its two events
     end: int | None  # None if the client is still waiting

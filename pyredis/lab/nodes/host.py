@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from pyredis.engine.host import Host, Line
+from pyredis.engine.host import Crash, Host, Line
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 
@@ -50,7 +50,7 @@ class SimHost(Host):
         """Connect to another server, blocking. TLS is not simulated. Raises OSError."""
         return self._dial(host, port, timeout_ms)
 
-    def crash(self, how: str) -> None:
+    def crash(self, how: Crash) -> None:
         """End the process without a shutdown."""
         raise ProcessEnd(how)
 

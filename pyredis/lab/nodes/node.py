@@ -39,6 +39,7 @@ from pyredis.server.inmemory.disk import PowerCut
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Decision
+    from pyredis.base.log_levels import LogLevel
     from pyredis.lab.world.trace import Trace
     from pyredis.server.inmemory.disk import SimDisk
 
@@ -340,7 +341,7 @@ class SimNode:
                 self.slow_sync_end_us = self.now_us
                 self.record_fault()
 
-    def log(self, level: str, text: str) -> None:
+    def log(self, level: LogLevel, text: str) -> None:
         """Write a line to the program's log."""
         if self.disk.defer(lambda: self.log(level, text)):
             return  # logged by a child process: deferred together with the child's disk writes

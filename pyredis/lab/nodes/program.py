@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Address, LinkUser
+from pyredis.base.log_levels import LEVELS, LogLevel
 from pyredis.config.config import Config
 from pyredis.config.file import CommandLine
 from pyredis.engine.limits import PROTECTED_MODE, TOO_MANY_CLIENTS, check_idle, check_output
@@ -31,7 +32,6 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.node import OnReply, SimNode
     from pyredis.node.node import Node as Parts
 
-_LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
 _RETRY_US: Final = 100  # the shortest time until a deadline, so that time always passes
 
 
@@ -95,9 +95,9 @@ class EngineProgram:
         """The number of ``cron`` calls per second."""
         return self.config.hz
 
-    def log(self, level: str, text: str) -> None:
+    def log(self, level: LogLevel, text: str) -> None:
         """Write a line to the log if its level is at least ``loglevel``."""
-        if _LEVELS.index(level) >= _LEVELS.index(self.config.loglevel):
+        if LEVELS.index(level) >= LEVELS.index(self.config.loglevel):
             self._sim_node.log(level, text)
 
     def sleep(self, duration_us: int) -> None:

@@ -27,6 +27,7 @@ from pyredis.server.assembly import DataKind, NodeKind
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
+    from pyredis.lab.measures import Measure
 
 PORT: Final = 6379
 
@@ -84,7 +85,7 @@ class SimDataNode(SimNode):
         """Return whether the server must delete this key if it finds it in its files."""
         return False
 
-    def count(self, what: str) -> int:
+    def count(self, what: Measure) -> int:
         """Return the "full-syncs" or "partial-syncs" that this node has served, across restarts."""
         full = what == "full-syncs"
         total = self.full_syncs if full else self.partial_syncs

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.run.safeguards import Safeguard
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.vocabulary import Deployment
 
 
 class Checks(Protocol):
@@ -49,7 +50,7 @@ class DeploymentKind:
     A kind has no state, so it can be passed to worker processes.
     """
 
-    name = "replication"
+    name: Deployment = "replication"
     """The value of ``Scenario.kind``."""
     safeguards: tuple[Safeguard, ...] = ()
     """The protocol rules that ``--without`` can disable."""

@@ -8,7 +8,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, NotRequired, Protocol, TypedDict
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    ClassVar,
+    Final,
+    Literal,
+    NamedTuple,
+    NotRequired,
+    Protocol,
+    TypedDict,
+)
 
 from pyredis.base.timers import NEVER
 from pyredis.lab.world.world import US_PER_MS
@@ -17,6 +27,7 @@ from pyredis.protocol.client.replies import Reply, text
 from pyredis.replication.replica import State as Link
 
 if TYPE_CHECKING:
+    from pyredis.lab.measures import PhaseName
     from pyredis.node.node import Node
 
 State = dict[str, Any]
@@ -32,7 +43,7 @@ class Sentence(NamedTuple):
 
     template: str  # without its subject; ``story/decisions.py`` defines the format specs
     is_major: bool = False  # summaries list it
-    ends: str = ""  # the phase of an outage that it ends: detect, agree, elect or promote
+    ends: PhaseName | Literal[""] = ""  # the phase of an outage that it ends
     about: str = ""  # the field with the node that it suspects, clears or replaces
     promotes: str = ""  # the field with the new primary; "self" if that is the deciding node
 

@@ -30,6 +30,7 @@ from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.connection import Connection
 from pyredis.lab.clients.counters import client_count
+from pyredis.lab.measures import Measure
 from pyredis.lab.nodes.node import ProcessState, SimNode
 from pyredis.lab.nodes.server import PORT, SimDataNode
 from pyredis.lab.run.actions import apply_action
@@ -437,7 +438,7 @@ class Simulation:
         each = self.nodes[node]
         return None if each.state is ProcessState.DOWN else each.position
 
-    def count(self, what: str, name: str = "") -> int | str:
+    def count(self, what: Measure, name: str = "") -> int | str:
         """Return a counter such as "lost-writes"; ``name`` restricts it to one client or one check.
 
         Counters of lost writes return an explanatory string if no write was acknowledged.
@@ -451,7 +452,7 @@ class Simulation:
             return self.nodes_count(what)
         return self._count_missing_writes(what, clients)
 
-    def _count_missing_writes(self, what: str, clients: Sequence[SimClient]) -> int | str:
+    def _count_missing_writes(self, what: Measure, clients: Sequence[SimClient]) -> int | str:
         if not any(client.ledger.acknowledged for client in clients):
             return NOTHING_ACKED
         findings = [self.checkers.findings_of(client) for client in clients]
@@ -467,7 +468,7 @@ class Simulation:
         }
         return counts[what]
 
-    def nodes_count(self, what: str) -> int:
+    def nodes_count(self, what: Measure) -> int:
         """Return the total of "full-syncs" or "partial-syncs" over all nodes and restarts."""
         return sum(node.count(what) for node in self.nodes.values())
 

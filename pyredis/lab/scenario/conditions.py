@@ -22,6 +22,7 @@ from pyredis.lab.scenario.comparison import ORDERINGS, Comparison, parse_operato
 from pyredis.lab.scenario.tokenizer import Words, quote, show_time, unquote
 
 if TYPE_CHECKING:
+    from pyredis.lab.measures import CounterName, DurationName
     from pyredis.lab.scenario.scope import Scope
 
 
@@ -165,12 +166,13 @@ class InfoField:
 class Count:
     """Compares one of ``vocabulary.COUNTERS``, such as the number of lost writes."""
 
-    counter: str
+    counter: CounterName
     comparison: Comparison
     client: str = ""  # empty for the total
 
     @classmethod
     def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        assert first in vocabulary.COUNTERS
         client = _optional_client(scope, words) if first in vocabulary.CLIENT_COUNTERS else ""
         return cls(first, _number_comparison(scope, words), client)
 
@@ -206,13 +208,14 @@ class CheckCount:
 class LongestWait:
     """Compares one of ``vocabulary.DURATIONS``, such as the longest outage, with a limit."""
 
-    measure: str
+    measure: DurationName
     operator: vocabulary.Operator  # one of ``ORDERINGS``
     limit_us: int
     client: str = ""  # empty for the longest of any client
 
     @classmethod
     def parse(cls, first: str, scope: Scope, words: Words) -> Self:
+        assert first in vocabulary.DURATIONS
         client = _optional_client(scope, words)
         word = words.next("one of " + " ".join(ORDERINGS))
         operator = parse_operator(word, list(ORDERINGS), scope.fail)

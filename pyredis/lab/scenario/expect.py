@@ -11,6 +11,7 @@ from typing import Final, Protocol, assert_never
 
 from pyredis.lab.history.operations import History, Operation
 from pyredis.lab.history.verdicts import GUARANTEES
+from pyredis.lab.measures import Measure
 from pyredis.lab.scenario import conditions, groups, shards
 from pyredis.lab.scenario.comparison import ORDERINGS, Comparison, Unmet
 from pyredis.lab.world.world import US_PER_S
@@ -32,7 +33,7 @@ class RunQueries(groups.GroupQueries, Protocol):
     def position(self, node: str) -> tuple[str, int] | None:
         """Return a node's replication ID and offset, or None if the node does not reply."""
 
-    def count(self, what: str, name: str = "") -> int | str:
+    def count(self, what: Measure, name: str = "") -> int | str:
         """Return a counter such as "lost-writes", or a string that says why it is unavailable.
 
         ``name`` selects one client or one check. Durations are in microseconds.

@@ -14,6 +14,7 @@ from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import Condition, Count, Down
 from pyredis.lab.scenario.network_settings import NetworkSetting
 from pyredis.lab.scenario.scope import NodeDirective, ScenarioError
+from pyredis.lab.scenario.vocabulary import Deployment
 
 __all__ = ["Expectation", "NodeDirective", "RandomFaults", "Scenario", "ScenarioError", "Step"]
 
@@ -77,8 +78,8 @@ class Scenario:
     machines: dict[str, str] = field(default_factory=dict, compare=False)
 
     @property
-    def kind(self) -> str:
-        """The kind of deployment: "replication", "sentinels", "cluster" or "raft"."""
+    def kind(self) -> Deployment:
+        """The kind of deployment that the scenario describes."""
         if self.is_raft:
             return "raft"
         if self.is_cluster:

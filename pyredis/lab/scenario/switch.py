@@ -18,6 +18,7 @@ from typing import Any, Final, TypeVar
 
 from pyredis.lab.scenario.groups import GroupQueries, as_fields
 from pyredis.lab.scenario.procedure import WAIT, WAIT_MS, Procedure, ProcedureError, Request
+from pyredis.lab.scenario.vocabulary import Deployment
 from pyredis.protocol.client.replies import Reply, text
 
 LIMIT_MS: Final = 25_000
@@ -27,7 +28,9 @@ _PAUSE_MAX_MS: Final = 5000  # of writes; the same as in a cluster
 T = TypeVar("T")
 
 
-def switch(run: GroupQueries, kind: str, name: str, address: Callable[[str], str]) -> Procedure:
+def switch(
+    run: GroupQueries, kind: Deployment, name: str, address: Callable[[str], str]
+) -> Procedure:
     """Promote the replica ``name``. Raises ProcedureError if that is refused or takes too long.
 
     ``kind`` is as in ``Scenario.kind``. ``address`` returns a node's ``IP port``.
@@ -92,7 +95,7 @@ def _wait_for_promotion(run: GroupQueries, name: str) -> Procedure:
     yield from _wait(lambda: _is_primary(run.ask(name, ["ROLE"])), f"{name} is not a primary")
 
 
-def _primary_of(run: GroupQueries, kind: str, name: str) -> str:
+def _primary_of(run: GroupQueries, kind: Deployment, name: str) -> str:
     """Return the primary to which a node is connected, or its own name if it is a primary.
 
     Return "" while this is unclear: a former primary that has just started does not know yet that

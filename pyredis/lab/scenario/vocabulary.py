@@ -2,26 +2,15 @@
 
 from typing import Final, Literal, get_args
 
+from pyredis.lab.measures import ClientCounter, CounterName, DurationName
+
 Operator = Literal["==", "!=", "<", "<=", ">", ">=", "contains", "lacks", "in"]
+
+Deployment = Literal["replication", "sentinels", "cluster", "raft"]
 OPERATORS: Final[tuple[Operator, ...]] = get_args(Operator)
-CLIENT_COUNTERS: Final = (
-    "lost-writes",
-    "unexplained-writes",
-    "unavailable-writes",
-    "split-writes",
-    "acked",
-    "connections",
-    "confirmed",
-    "lost-confirmed",
-    "database-queries",
-    "locks",
-    "answered",
-    "unanswered",
-)
-"""Counters that exist for each client."""
-COUNTERS: Final = ("full-syncs", "partial-syncs", *CLIENT_COUNTERS, "double-locks")
-DURATIONS: Final = ("outage", "database-wait")
-"""The longest waiting times of clients, which conditions compare with a duration."""
+CLIENT_COUNTERS: Final[tuple[ClientCounter, ...]] = get_args(ClientCounter)
+COUNTERS: Final[tuple[CounterName, ...]] = get_args(CounterName)
+DURATIONS: Final[tuple[DurationName, ...]] = get_args(DurationName)
 CHECKS: Final = (
     "equal-data",
     "same-stream",

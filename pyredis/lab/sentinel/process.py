@@ -22,6 +22,7 @@ from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode as Parts
 
 if TYPE_CHECKING:
+    from pyredis.base.log_levels import LogLevel
     from pyredis.lab.world.network import SimNetwork
     from pyredis.lab.world.trace import Trace
     from pyredis.lab.world.world import World
@@ -84,7 +85,7 @@ class SentinelProgram(EngineProgram):
         self._node.listen(self.config.port)
         self.parts.start()
 
-    def log(self, level: str, text: str) -> None:
+    def log(self, level: LogLevel, text: str) -> None:
         """Write a line to the log."""
         self._has_changed = True
         super().log(level, text)

@@ -16,10 +16,16 @@ from pyredis.lab.story.inference import CauseFinder, is_suspicion, subject
 
 if TYPE_CHECKING:
     from pyredis.lab.run.narrator import Answer
-    from pyredis.lab.story.format import Event, Source, State, StateChange, Story
+    from pyredis.lab.scenario.vocabulary import Deployment
+    from pyredis.lab.story.format import Event, ProcessStatus, Source, State, StateChange, Story
     from pyredis.lab.story.journal import EventLog
 
-STATUS: Final = {"up": "up", "down": "down", "pause": "paused", "resume": "up"}
+STATUS: Final[dict[str, ProcessStatus]] = {
+    "up": "up",
+    "down": "down",
+    "pause": "paused",
+    "resume": "up",
+}
 """The status of a process after each kind of change."""
 
 _VERBS: Final = {"up": "started", "down": "went down", "pause": "was paused", "resume": "resumed"}
@@ -43,7 +49,9 @@ def _gist(answer: Answer) -> _Gist:
 class StoryBuilder:
     """The base class of recorders: it collects events and states, and links the events."""
 
-    def __init__(self, journal: EventLog, kind: str, narrator: Narrator | None = None) -> None:
+    def __init__(
+        self, journal: EventLog, kind: Deployment, narrator: Narrator | None = None
+    ) -> None:
         """``kind`` is as in ``format.Story``. The default ``narrator`` is that of the kind."""
         self._kind = kind
         self._narrator = narrator or KINDS[kind].narrator

@@ -24,6 +24,29 @@ from typing import (
 )
 
 from pyredis.lab.history.picture import Picture
+from pyredis.lab.measures import PhaseName
+from pyredis.lab.scenario.vocabulary import Deployment
+
+NodeType = Literal["data", "sentinel", "client"]
+
+EventType = Literal[
+    "fault",
+    "command",
+    "reply",
+    "decision",
+    "message",
+    "why",
+    "link",
+    "lock",
+    "print",
+    "process",
+    "violation",
+]
+
+ProcessStatus = Literal["up", "down", "paused"]
+
+NodeRole = Literal["primary", "replica", "sentinel"]
+
 
 VERSION: Final = 4
 MARKER: Final = "pyredis-story"
@@ -38,7 +61,7 @@ class StoryNode(TypedDict):
     """A host of the scenario."""
 
     name: str
-    type: str  # "data", "sentinel" or "client"
+    type: NodeType
     machine: NotRequired[str]  # if a ``host`` statement places it on one
     wait_replicas: NotRequired[int]  # of a client that sends WAIT after each write
     process: NotRequired[str]  # of a client that records operations: its name in the history
@@ -57,7 +80,7 @@ class Event(TypedDict):
 
     id: int  # its index in ``Story.events``
     time: int
-    type: str
+    type: EventType
     node: str  # "" if it concerns no single node
     text: str  # one sentence
     cause: int | None  # the ID of the event that it follows in the protocol (``inference.py``)
@@ -70,7 +93,7 @@ class Event(TypedDict):
     reply: NotRequired[str]  # to a step's command; OK is recorded only if that has a label
     rule: NotRequired[str]  # a decision's class name, such as "VoteGranted"
     numbers: NotRequired[dict[str, Any]]  # the decision's fields
-    phase: NotRequired[str]  # the phase of an outage that a decision ends
+    phase: NotRequired[PhaseName]  # the phase of an outage that a decision ends
     subject: NotRequired[str]  # the node that it suspects, clears or replaces
     incidental: NotRequired[bool]  # it suspects a replica or a Sentinel, so no failover follows
     successor: NotRequired[str]  # the node that it makes a primary
@@ -86,11 +109,11 @@ class Event(TypedDict):
     unmet: NotRequired[str]  # the name of the first of ``Story.conditions`` that is not met
     manual: NotRequired[bool]  # whether an operator has requested the failover
     until: NotRequired[int]  # the end of a client's lease, by its own count
-    status: NotRequired[str]  # "up", "down" or "paused"
+    status: NotRequired[ProcessStatus]
     kind: NotRequired[str]  # the name of the check that failed
 
 
-EVENT_KEYS: Final = {
+EVENT_KEYS: Final[dict[EventType, tuple[str, ...]]] = {
     "fault": ("action", "line", "nodes"),
     "command": ("command",),
     "reply": ("command", "reply"),
@@ -150,8 +173,8 @@ class State(TypedDict, total=False):
     """A node's state and its view of other nodes. Each kind of node has only some of the keys."""
 
     # All servers
-    status: str  # "up", "down" or "paused"
-    role: str  # "primary", "replica" or "sentinel"
+    status: ProcessStatus
+    role: NodeRole
     primary: str | None  # the one that a replica follows, or that a Sentinel names
     # Data nodes
     offset: int  # the replication offset; sampled every 100 ms at most on an idle node
@@ -221,7 +244,7 @@ Reason = TypedDict("Reason", {"node": str, "from": int, "until": int, "text": st
 Phase = TypedDict(
     "Phase",
     {
-        "name": str,  # ``phases.py`` lists them
+        "name": PhaseName,
         "from": int,
         "until": int,
         "text": str,  # what ended it; "" if the outage did not end
@@ -350,7 +373,7 @@ class Story(TypedDict):
     title: str
     source: str
     seed: int
-    kind: str  # "replication", "sentinels", "cluster" or "raft"
+    kind: Deployment
     scenario: str  # as text, with random faults expanded
     view: list[str]  # the parts of the picture that the scenario chooses, if it does
     actors: list[str]  # its named connections, such as alice in "n1/alice: PING"

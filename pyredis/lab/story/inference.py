@@ -21,12 +21,12 @@ from pyredis.lab.scenario.actions import BY_VERB
 from pyredis.lab.scenario.actions.base import ServerAction
 
 if TYPE_CHECKING:
-    from pyredis.lab.story.format import Event
+    from pyredis.lab.story.format import Event, ProcessStatus
 
 _SHUTDOWN: Final = re.compile(r"\S+: shutdown", re.IGNORECASE)
 
 
-def _leads_to(action: str, status: str) -> bool:
+def _leads_to(action: str, status: ProcessStatus) -> bool:
     """Return whether the action with this text asks for a process to be up, paused or down."""
     action_type = BY_VERB.get(action.partition(" ")[0])
     if action_type is not None and issubclass(action_type, ServerAction):

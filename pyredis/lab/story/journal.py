@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from pyredis.lab.story.format import Event
+    from pyredis.lab.story.format import Event, EventType
     from pyredis.lab.world.network import SimNetwork
 
 _ID_OR_ADDRESS: Final = re.compile(
@@ -31,7 +31,7 @@ class EventLog:
 
     def add(
         self,
-        type_: str,
+        type_: EventType,
         node: str,
         text: str,
         cause: int | None = None,

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from pyredis.lab.run.narrator import State
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import CacheTotals, Loss, Story, StoryNode, Totals
+    from pyredis.lab.story.format import CacheTotals, Loss, ProcessStatus, Story, StoryNode, Totals
     from pyredis.lab.world.network import Route
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
@@ -244,7 +244,7 @@ class _Recorder(StoryBuilder):
             self._update_state(name, self._node_state(self._run.nodes[name]))
         self._set_status(name, "down")
 
-    def _set_status(self, name: str, status: str) -> None:
+    def _set_status(self, name: str, status: ProcessStatus) -> None:
         self._update_state(name, {"status": status})
         self._next_sample_us.pop(name, None)
         self._journal.inputs.pop(name, None)

@@ -11,10 +11,12 @@ still use every command, so the setting never makes data unreadable.
 from __future__ import annotations
 
 from functools import cache
-from typing import Final, NamedTuple
+from typing import Final, Literal, NamedTuple
 
 from pyredis.base.version import REDIS_VERSION
 from pyredis.protocol.specs.families import MODULES
+
+Product = Literal["redis", "valkey", "stack"]
 
 _FORK: Final = "7.2.4"
 """The last Redis release that Valkey contains. Valkey still reports it as ``redis_version``."""
@@ -55,7 +57,7 @@ def numbers(version: str) -> tuple[int, ...]:
 class Release(NamedTuple):
     """A release of "redis", of "valkey", or of "stack": Redis Stack, which has the modules."""
 
-    product: str
+    product: Product
     version: str
 
     @property
@@ -105,7 +107,7 @@ class Release(NamedTuple):
 
 NEWEST: Final = Release("redis", REDIS_VERSION)
 
-_OLDER: Final = {
+_OLDER: Final[dict[Product, str]] = {
     "redis": "8.6.2 8.4.0 8.2.3 8.0.2 7.4.7 7.2.4 7.0.15 6.2.14 6.0.20",
     "stack": "7.4.7 7.2.4 6.2.14",
     "valkey": "9.1.0 9.0.0 8.1.0 8.0.0 7.2.5",

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from pyredis.base.interfaces.system import Clock, Disk, Input
+    from pyredis.base.log_levels import LogLevel
     from pyredis.config.config import Config
 
 _FIRST_TERM: Final = 1
@@ -54,7 +55,7 @@ class Source:
 
 
 def _new_engine(config: Config, clock: Clock, warnings: list[str]) -> Engine:
-    def log(level: str, text: str) -> None:
+    def log(level: LogLevel, text: str) -> None:
         if level == "warning":
             warnings.append(text)
 

@@ -41,6 +41,7 @@ from pyredis.raft.server.storage import Notes, Storage
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from pyredis.base.log_levels import LogLevel
     from pyredis.engine.sessions.session import Session
     from pyredis.node.node import DataNode
     from pyredis.raft.messages import Reply, Request
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
 _PAUSE: Final = "raft"
 _FOREVER_MS: Final = 1 << 62
 _SPARE_TAIL_DIVISOR: Final = 8  # Each member keeps a tail of raft-log-max-size, divided by this.
-_LOG_LEVELS: Final[dict[type[net.Decision], str]] = {
+_LOG_LEVELS: Final[dict[type[net.Decision], LogLevel]] = {
     actions.EntriesRefused: "verbose",
     actions.PreVoteRefused: "verbose",
     actions.RollbackNoticed: "warning",

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
+    from pyredis.config.table import ClientAuthentication
 
 _VERSIONS = {
     "tlsv1": (ssl.TLSVersion.TLSv1, ssl.OP_NO_TLSv1),
@@ -106,7 +107,7 @@ def _has_authority(config: Config) -> bool:
     return bool(config.tls_ca_cert_file or config.tls_ca_cert_dir)
 
 
-def _verify_mode(config: Config, auth_clients: str) -> ssl.VerifyMode:
+def _verify_mode(config: Config, auth_clients: ClientAuthentication) -> ssl.VerifyMode:
     """Return the mode for a value of ``tls-auth-clients``. Raises TLSError if it lacks a CA."""
     if auth_clients == "no":
         return ssl.CERT_NONE

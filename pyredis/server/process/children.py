@@ -28,6 +28,7 @@ from typing import Final, NoReturn
 
 from pyredis.base.defects import BUG_REPORT, traceback_lines
 from pyredis.base.interfaces.system import ChildEnd, ChildReport, Job, Report, StreamJob, Write
+from pyredis.base.log_levels import LogLevel
 from pyredis.base.system import linux
 
 _RECORD: Final = struct.Struct("<QQQ")
@@ -62,7 +63,7 @@ class ForkedChildren:
 
     def __init__(
         self,
-        log: Callable[[str, str], None],
+        log: Callable[[LogLevel, str], None],
         on_child: Callable[[str], None] = lambda title: None,
         watch: Watch = lambda fd, on_readable: None,
         hides: Callable[[], bool] = lambda: False,
@@ -217,7 +218,7 @@ def _writer(pipe: int) -> Write:
 class _Reporter:
     """The child's end of the progress pipe. It is called with the number of keys processed."""
 
-    def __init__(self, server: int, pipe: int, log: Callable[[str, str], None]) -> None:
+    def __init__(self, server: int, pipe: int, log: Callable[[LogLevel, str], None]) -> None:
         self._server = server
         self._pipe = pipe
         self._log = log
@@ -273,7 +274,7 @@ def _run(
     title: str,
     reporter: _Reporter,
     on_child: Callable[[str], None],
-    log: Callable[[str, str], None],
+    log: Callable[[LogLevel, str], None],
     *,
     hides: bool,
 ) -> NoReturn:

@@ -11,9 +11,10 @@ import sys
 import time
 from collections.abc import Callable
 
+from pyredis.base.log_levels import LogLevel
 from pyredis.base.system import console, linux, processes, usage
 from pyredis.base.version import REDIS_VERSION
-from pyredis.engine.host import CpuUse, Host, MemoryUse
+from pyredis.engine.host import CpuUse, Crash, Host, MemoryUse
 
 _STEP_BYTES = 1 << 16
 
@@ -71,7 +72,7 @@ class ProcessHost(Host):
 
     def __init__(
         self,
-        log: Callable[[str, str], None],
+        log: Callable[[LogLevel, str], None],
         home: str,
         secure: Callable[[socket.socket], socket.socket],
         supervised: str = "no",
@@ -137,8 +138,8 @@ class ProcessHost(Host):
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return TcpLine(self._secure(connection), step_s)
 
-    def crash(self, how: str) -> None:
-        """Log a crash report and terminate. ``how`` is "segfault", "panic", "assert" or "oom".
+    def crash(self, how: Crash) -> None:
+        """Log a crash report and terminate.
 
         The process dies by SIGSEGV or SIGABRT. With ``use-exit-on-panic`` it exits with status 1
         instead of SIGABRT.

@@ -18,11 +18,14 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Callable
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
+from pyredis.base.log_levels import LEVELS, LogLevel, LogThreshold
 from pyredis.base.system import console
 
-LEVELS: Final = ("debug", "verbose", "notice", "warning", "nothing")
+if TYPE_CHECKING:
+    from pyredis.config.table import LogFormat, TimestampFormat
+
 _MARKS: Final = {"debug": ".", "verbose": "-", "notice": "*", "warning": "#"}
 _ROLES: Final = {"M": "primary", "S": "replica", "X": "sentinel", "C": "RDB/AOF"}
 _ESCAPED: Final = {
@@ -33,18 +36,19 @@ _ESCAPED: Final = {
 class Log:
     """The server's logger, called with a level and a text. Its attributes may change."""
 
-    def __init__(self, level: str = "notice", path: str = "") -> None:
+    def __init__(self, level: LogThreshold = "notice", path: str = "") -> None:
         self.level = level
         self.path = path
         self.role = "M"
-        self.format = self.timestamp_format = "legacy"
-        self._syslog: Callable[[str, str], None] | None = None
+        self.format: LogFormat = "legacy"
+        self.timestamp_format: TimestampFormat = "legacy"
+        self._syslog: Callable[[LogLevel, str], None] | None = None
 
     def open_syslog(self, ident: str, facility: str) -> None:
         """Send every line to syslog, too."""
         self._syslog = console.open_syslog(ident, facility)
 
-    def __call__(self, level: str, text: str) -> None:
+    def __call__(self, level: LogLevel, text: str) -> None:
         """Write a log line if its level is enabled. Write errors are ignored."""
         if LEVELS.index(level) < LEVELS.index(self.level):
             return
@@ -54,7 +58,7 @@ class Log:
                 level, text.translate(_ESCAPED).encode("utf-8", "backslashreplace").decode()
             )
 
-    def _line(self, level: str, text: str) -> str:
+    def _line(self, level: LogLevel, text: str) -> str:
         pid = os.getpid()
         stamp = self._timestamp()
         if self.format == "legacy":

@@ -20,11 +20,13 @@ from pyredis.server.process.log import Log
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from pyredis.base.log_levels import LogLevel
     from pyredis.config.config import Config
+    from pyredis.config.table import Supervision
 
-    LogFn = Callable[[str, str], None]
+    LogFn = Callable[[LogLevel, str], None]
 
-_SUPERVISORS = {"upstart": "UPSTART_JOB", "systemd": "NOTIFY_SOCKET"}
+_SUPERVISORS: dict[Supervision, str] = {"upstart": "UPSTART_JOB", "systemd": "NOTIFY_SOCKET"}
 """The supported supervisors, each with the environment variable that it sets."""
 
 _RESERVED_FDS = 32
@@ -86,12 +88,12 @@ def check_maxclients(config: Config) -> None:
 class Supervisor:
     """The interface to systemd or upstart, according to the ``supervised`` setting."""
 
-    def __init__(self, wanted: str, log: Log) -> None:
+    def __init__(self, wanted: Supervision, log: Log) -> None:
         """Detect the supervisor, and set ``kind`` to "systemd", "upstart" or "no"."""
         if wanted == "auto":
             found = [each for each, name in _SUPERVISORS.items() if name in os.environ]
             wanted = found[0] if found else "no"
-        self.kind = wanted
+        self.kind: Supervision = wanted
         if wanted == "no":
             return
         variable = _SUPERVISORS[wanted]

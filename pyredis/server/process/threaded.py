@@ -22,6 +22,7 @@ from typing import Final
 
 from pyredis.base.defects import BUG_REPORT, traceback_lines
 from pyredis.base.interfaces.system import KILLED, ChildEnd, ChildReport, Job, StreamJob
+from pyredis.base.log_levels import LogLevel
 
 _SLICE_S: Final = 0.002
 _STREAM_BYTES: Final = 1 << 20  # the job waits while this much of its output is unread
@@ -45,7 +46,7 @@ class ThreadedChildren:
         self,
         loop: asyncio.AbstractEventLoop,
         batch: Callable[[Callback], None],
-        log: Callable[[str, str], None],
+        log: Callable[[LogLevel, str], None],
         hides: Callable[[], bool] = lambda: False,
     ) -> None:
         """Store the callbacks, without starting a thread yet.

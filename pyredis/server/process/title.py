@@ -7,9 +7,10 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
+    from pyredis.engine.engine import ServerMode
 
 
-def title(config: Config, program: str, mode: str, config_file: str) -> str:
+def title(config: Config, program: str, mode: ServerMode, config_file: str) -> str:
     """Return ``proc-title-template`` with its variables expanded; ``{{`` is a literal brace.
 
     ``mode`` is the server mode: standalone, sentinel or cluster.

@@ -20,11 +20,15 @@ import threading
 import time
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, Literal, NamedTuple
 
 from pyredis.base.system.interpreter import python_command
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.testbed.routes import Routes
+
+ReportKind = Literal[
+    "ack", "decision", "fault", "load", "lost", "refusal", "state", "status", "why"
+]
 
 HUB_VARIABLE: Final = "PYREDIS_HUB"
 """The environment variable that has the hub's port and token."""
@@ -41,7 +45,7 @@ class Report(NamedTuple):
     """An observation. ``LiveRecorder.apply`` lists the kinds and their data."""
 
     time_us: int  # since the start of the hub
-    kind: str
+    kind: ReportKind
     node: str
     data: dict[str, Any]
 
@@ -103,7 +107,7 @@ class Hub:
         """The time since the start of the hub."""
         return time.perf_counter_ns() // 1000 - self._origin_us
 
-    def report(self, kind: str, node: str = "", /, **data: Any) -> None:
+    def report(self, kind: ReportKind, node: str = "", /, **data: Any) -> None:
         """Add a report of this process, with the current time."""
         with self._lock:
             self._reports.append(Report(self.now_us, kind, node, data))

@@ -23,7 +23,7 @@ from pyredis.lab.run.narrator import Narrator
 from pyredis.lab.story.decisions import to_record
 from pyredis.server.net.driver import Driver
 from pyredis.server.program import Program
-from pyredis.testbed.probes.hub import HUB_VARIABLE, Directory
+from pyredis.testbed.probes.hub import HUB_VARIABLE, Directory, ReportKind
 from pyredis.testbed.probes.links import FaultyLinks
 from pyredis.testbed.routes import Routes
 
@@ -152,6 +152,6 @@ class Probe(asyncio.Protocol):
                 self._transport.write(b"".join(self._output))
             self._output.clear()
 
-    def _report(self, kind: str, /, **data: Any) -> None:
+    def _report(self, kind: ReportKind, /, **data: Any) -> None:
         time_us = (self._batch_us or self.monotonic_us()) - self._origin_us
         self._output.append(json.dumps([time_us, kind, data]).encode() + b"\n")

@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from pyredis import local
 from pyredis.base.system.interpreter import child_environment, python_command
@@ -68,8 +68,8 @@ class ContainerProcess:
         )
 
     @property
-    def status(self) -> str:
-        """The state in Docker's words: "running", "paused" or "exited"."""
+    def status(self) -> Literal["running", "paused", "exited"]:
+        """The state in Docker's words."""
         if not self._server.is_up:
             return "exited"
         return "running" if self._server.can_answer else "paused"

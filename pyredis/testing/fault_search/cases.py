@@ -14,14 +14,26 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from hashlib import sha1
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.testing.errors import UsageError
 
 if TYPE_CHECKING:
     from pyredis.testing.recorder import Call
 
-FAULTS: Final = {
+FaultName = Literal[
+    "lost-reply",
+    "dropped-connection",
+    "restart",
+    "script-flush",
+    "late-reply",
+    "outage",
+    "empty-restart",
+    "lost-write",
+    "slot-move",
+]
+
+FAULTS: Final[dict[FaultName, str]] = {
     "lost-reply": "the reply to {} is lost",
     "dropped-connection": "the connection drops before {} is executed",
     "restart": "the server restarts after {}",
@@ -41,7 +53,7 @@ _SHOWN_MAX: Final = 100  # A transaction with more characters is shown as its co
 class Case(NamedTuple):
     """One fault at the ``nth`` command of a name. ``str()`` gives ``lost-reply:INCRBY:1``."""
 
-    fault: str
+    fault: FaultName
     command: str
     nth: int
 
@@ -102,7 +114,7 @@ class SentCommand:
         """Whether it calls a script without an earlier NOSCRIPT or SCRIPT EXISTS for it."""
         return any(each.assumes_script for each in self._calls)
 
-    def case(self, fault: str) -> Case:
+    def case(self, fault: FaultName) -> Case:
         """Return the case of a fault at this command."""
         return Case(fault, self.name, self.nth)
 
@@ -139,7 +151,7 @@ class Recording:
         self.exempt_count = 0
         self._counts: Counter[object] = Counter()
 
-    def add(self, command: SentCommand, faults: Iterable[str]) -> None:
+    def add(self, command: SentCommand, faults: Iterable[FaultName]) -> None:
         """Add a command that has been executed, with a case for each of ``faults``."""
         self.commands.append(command)
         for fault in faults:

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.testing import current
 from pyredis.testing.errors import UsageError
-from pyredis.testing.fault_search.cases import FAULTS, Case, Pairing, Recording, SentCommand
+from pyredis.testing.fault_search.cases import (
+    FAULTS,
+    Case,
+    FaultName,
+    Pairing,
+    Recording,
+    SentCommand,
+)
 from pyredis.testing.fault_search.marks import exemptions, fault_in_progress
 from pyredis.testing.groups.cluster import Cluster
 from pyredis.testing.groups.runtime import GroupRuntime
@@ -244,14 +251,14 @@ class Run:
         _settle(node)
 
 
-def _has_effect(fault: str, command: SentCommand) -> bool:
+def _has_effect(fault: FaultName, command: SentCommand) -> bool:
     """Return whether a fault matters to an executed command. Only a write can be lost."""
     if fault == "script-flush":
         return command.assumes_script
     return fault != "lost-write" or command.call.changed_data
 
 
-def _is_possible(fault: str, node: Target, command: SentCommand) -> bool:
+def _is_possible(fault: FaultName, node: Target, command: SentCommand) -> bool:
     if fault == "late-reply":
         return not command.name.endswith("SUBSCRIBE")  # clients do not wait for that reply
     if fault not in ("lost-write", "slot-move"):

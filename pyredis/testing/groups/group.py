@@ -9,7 +9,7 @@ from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from os import urandom
 from time import sleep
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from pyredis.config.config import encode
 from pyredis.node.node import DataNode, Node
@@ -81,7 +81,7 @@ class GroupNode(ServerHandle):
         return self._node.is_running
 
     @property
-    def role(self) -> str:
+    def role(self) -> Literal["primary", "replica", "sentinel"]:
         """``"primary"``, ``"replica"`` or ``"sentinel"``: what the node itself last believed.
 
         A primary that was killed or cut off is still a primary here after it has been replaced.

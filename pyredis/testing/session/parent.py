@@ -11,7 +11,7 @@ from _socket import MSG_PEEK, socket
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from os import getpid, urandom
-from typing import Any, Final, Self
+from typing import Any, Final, Literal, Self
 
 from pyredis.base.starting import importing
 from pyredis.base.system.interpreter import child_module_path, python_command
@@ -26,6 +26,8 @@ from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import Lock
 from pyredis.testing.session.resets import Reset, ResetHistory
 from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Undone, Wire, unpack
+
+CallbackRole = Literal["where", "action"]
 
 _OF_THE_URL: Final = frozenset("requirepass tls host bind port unixsocket".split())
 _PROGRAM: Final = (
@@ -98,7 +100,7 @@ class SessionServer(Endpoint, Closing):
             raise UsageError(error)
         return result
 
-    def _open_callback(self, fault_number: int, role: str) -> Wire:
+    def _open_callback(self, fault_number: int, role: CallbackRole) -> Wire:
         """Return a connection on which the child will call a fault's ``where`` or its action."""
         with _reporting_exit():
             wire = self._connect()
@@ -331,7 +333,7 @@ class _RemoteFault(CheckedFault):
     def problem(self) -> BaseException | None:
         return self.failure or (MissedFault(self.miss_message) if self.miss_message else None)
 
-    def offer(self, role: str, function: Callable[..., object]) -> None:
+    def offer(self, role: CallbackRole, function: Callable[..., object]) -> None:
         """Let the child call a function of the test, in a thread that ends with the fault."""
         wire = self._faults._server._open_callback(self.number, role)
         if role == "where":

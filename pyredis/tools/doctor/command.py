@@ -8,7 +8,7 @@ import shutil
 import textwrap
 from collections.abc import Callable, Iterable
 from contextlib import closing
-from typing import Final, NamedTuple, Protocol
+from typing import Final, Literal, NamedTuple, Protocol
 
 from pyredis.base.printing import escaped
 from pyredis.protocol.client.blocking import Target
@@ -59,8 +59,8 @@ class Report(NamedTuple):
     findings: list[Finding]
 
     @property
-    def verdict(self) -> str:
-        """Whether the group would survive the loss of a primary: "yes", "no" or "unknown"."""
+    def verdict(self) -> Literal["yes", "no", "unknown"]:
+        """Whether the group would survive the loss of a primary."""
         levels = {each.level for each in self.findings}
         if Level.ERROR in levels:
             return "no"

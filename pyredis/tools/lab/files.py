@@ -18,6 +18,7 @@ from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.model import Scenario, ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import show_time
+from pyredis.lab.scenario.vocabulary import Deployment
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.format import Story, StoryError, loads
 from pyredis.tools.lab.arguments import LabError
@@ -108,7 +109,7 @@ def _warnings(scenario: Scenario) -> Iterator[str]:
             yield f"{scenario.source}, line {step.line}: {warning}"
 
 
-def make_runner(kind: str, without: str | None) -> Runner:
+def make_runner(kind: Deployment, without: str | None) -> Runner:
     """Return a runner for a kind of deployment, with the safety rules in ``without`` disabled."""
     runner = Runner(KINDS[kind], tuple(without.split(",")) if without else (), keeps_going=True)
     known = [each.name for each in runner.kind.safeguards]

@@ -27,7 +27,7 @@ from pyredis.local.ports import EPHEMERAL_PORT_MIN
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import control, kept, production
 from pyredis.tools.up.layout import PORT_MAX, Layout, address_in_use, ports_of
-from pyredis.tools.up.options import KINDS, Description, parse
+from pyredis.tools.up.options import KINDS, Description, KindWord, parse
 
 _HELP_COLUMN: Final = 33
 _HELP_WIDTH: Final = 80
@@ -221,7 +221,7 @@ def _stop(home: Path) -> None:
 # Starting a group
 
 
-def _start(program: str, kind: str, words: Sequence[str]) -> int:
+def _start(program: str, kind: KindWord, words: Sequence[str]) -> int:
     """Run the group that the arguments describe, and return the exit status."""
     description, options = parse(program, kind, words, "" if kind else HELP)
     if options.detach and options.home is None:

@@ -16,10 +16,12 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypedDict
+from typing import Any, Final, Literal, NamedTuple, TypedDict
 
 from pyredis.base.system import private_socket
 from pyredis.tools.console import ToolError, reason
+
+GroupKind = Literal["node", "sentinel", "cluster", "raft"]
 
 PREFIX: Final = "pyredis-up-"
 SOCKET: Final = "control"
@@ -50,7 +52,7 @@ class NodeEntry(NamedTuple):
 class Description(TypedDict):
     """A running group's reply to the request ``describe``."""
 
-    kind: str  # as in ``Layout``
+    kind: GroupKind
     nodes: list[list[Any]]  # name, host, port and ID; the data servers come first
     targets: dict[str, list[Any]]  # by name: the fields of a ``Target``, with its login
     primary: str  # the name of the node that the tools connect to by default

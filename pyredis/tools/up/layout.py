@@ -20,6 +20,7 @@ from pyredis.local.ports import SENTINEL_PORT_OFFSET, can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError, reason
+from pyredis.tools.up.control import GroupKind
 
 DEFAULT_PORT: Final = 6379
 LOCALHOST: Final = (HOST, "::1")
@@ -34,7 +35,7 @@ _SHARED_PREFIXES: Final = (_HA_PREFIX, "loglevel ", "log-", "syslog-", "hide-use
 class Layout(NamedTuple):
     """The kind of a group, and its nodes."""
 
-    kind: str  # "node", "sentinel", "cluster" or "raft"
+    kind: GroupKind
     nodes: tuple[NodeSpec, ...]
     shards: int = 1
     is_pyredis: bool = True  # whether the data servers are; the Sentinels always are

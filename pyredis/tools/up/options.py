@@ -11,7 +11,7 @@ import shlex
 import shutil
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple, NoReturn
+from typing import Final, Literal, NamedTuple, NoReturn
 
 from pyredis.config.config import Config
 from pyredis.config.kinds import ConfigError
@@ -31,6 +31,9 @@ from pyredis.tools.up.layout import (
     raft,
     single,
 )
+
+KindWord = Literal["", "sentinel", "cluster", "raft"]
+"""The word after ``pyredis up``. A standalone node has none."""
 
 _NUMBER: Final = re.compile("[0-9]{1,10}")
 _OWN_DIRECTIVES: Final = re.compile(
@@ -86,7 +89,7 @@ def _time(default_ms: int | None, text: str) -> Option:
 
 PORT: Final = Option(DEFAULT_PORT, 1, PORT_MAX, "the port of the nodes")
 LOAD: Final = Option(20, 1, 999, "start clients that write RATE times a second")
-KINDS: Final[dict[str, dict[str, Option]]] = {
+KINDS: Final[dict[KindWord, dict[str, Option]]] = {
     "": {"port": PORT},
     "sentinel": {
         "port": PORT,
@@ -109,7 +112,7 @@ KINDS: Final[dict[str, dict[str, Option]]] = {
         "election-timeout": _time(1000, "least time without a leader until an election"),
     },
 }
-"""The numeric options of each kind of group. The kind "" is a standalone node."""
+"""The numeric options of each kind of group."""
 _KINDS_BY_OPTION: Final = {name: kind for kind in reversed(KINDS) for name in KINDS[kind]} | {
     "production": "sentinel, cluster or raft",
     "scrape": "sentinel, cluster or raft",
@@ -128,7 +131,7 @@ class Arguments(argparse.ArgumentParser):
 class Description(NamedTuple):
     """Everything that determines the nodes of a group and their files."""
 
-    kind: str  # a key of ``KINDS``
+    kind: KindWord
     numbers: Mapping[str, int]  # by option; without those that have no value
     directives: Sequence[Directive]
     server: str  # the program of the data servers; "" for pyredis
@@ -184,7 +187,7 @@ class Description(NamedTuple):
     @property
     def shape(self) -> str:
         """The arguments that determine the nodes' addresses, and whether those have TLS."""
-        words = [self.kind]
+        words: list[str] = [self.kind]
         words += (
             f"--{name} {self.numbers[name]}" for name in _SHAPE_OPTIONS if name in self.numbers
         )
@@ -194,7 +197,7 @@ class Description(NamedTuple):
 
 
 def parse(
-    program: str, kind: str, words: Sequence[str], epilog: str
+    program: str, kind: KindWord, words: Sequence[str], epilog: str
 ) -> tuple[Description, argparse.Namespace]:
     """Parse the arguments that start a group. Raises ToolError.
 
@@ -225,7 +228,7 @@ def parse(
     return group, options
 
 
-def _make_parser(program: str, kind: str, epilog: str) -> Arguments:
+def _make_parser(program: str, kind: KindWord, epilog: str) -> Arguments:
     parser = Arguments(
         prog=program,
         usage="%(prog)s [OPTION ...] [--DIRECTIVE VALUE ...] [-- COMMAND ...]",
@@ -359,7 +362,9 @@ def _directives(parser: Arguments, words: Sequence[str]) -> list[Directive]:
     return found
 
 
-def _included_port(parser: Arguments, kind: str, directive: Directive, given: int | None) -> int:
+def _included_port(
+    parser: Arguments, kind: KindWord, directive: Directive, given: int | None
+) -> int:
     """Return the port of an included file, which counts as ``--port``."""
     try:
         port = KINDS[kind]["port"].parse(" ".join(directive.values))
@@ -386,7 +391,7 @@ def _is_implied(directive: Directive, keep: Path | None) -> bool:
 
 
 def _check_conflict(
-    parser: Arguments, kind: str, directive: Directive, *, is_production: bool
+    parser: Arguments, kind: KindWord, directive: Directive, *, is_production: bool
 ) -> None:
     """Refuse a directive that contradicts what ``pyredis up`` sets itself."""
     name = BY_NAME[directive.name].name if directive.name in BY_NAME else directive.name
@@ -402,7 +407,7 @@ def _check_conflict(
 
 
 def _check_directive(
-    parser: Arguments, kind: str, directive: Directive, *, is_pyredis: bool
+    parser: Arguments, kind: KindWord, directive: Directive, *, is_pyredis: bool
 ) -> None:
     """Refuse a directive that cannot work. Those of other servers are not known here."""
     name, values, _ = directive
