@@ -45,7 +45,6 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.actions.base import ServerAction
-from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.sentinel.failover_time_check import FailoverTimeCheck
 from pyredis.lab.sentinel.group_view import (
     PERIOD_US,
@@ -114,8 +113,6 @@ class GroupLiveness:
     def _expect_step(self, step: Step) -> None:
         match step.action:
             case ServerAction(node=str(name), spec=spec) if spec.stalls:
-                self._stalled.add(name)
-            case Command(node=str(name), argv=argv) if "SLEEP" in argv:
                 self._stalled.add(name)
 
     # Events of the Sentinels

@@ -232,11 +232,6 @@ class TestOnlyAHealthyGroupMustBeFast:
         run.add_step(0, "pause s")
         assert never_fail_over(run) == SKIPPED
 
-    def test_tilt_after_debug_sleep(self, run: SentinelRun) -> None:
-        run.s.sentinel.shared.in_tilt = True
-        run.add_step(0, "s/me: DEBUG SLEEP 3")
-        assert never_fail_over(run) == SKIPPED
-
     def test_tilt_that_ended_before_the_failure(self, run: SentinelRun) -> None:
         run.s.sentinel.shared.in_tilt = True
         run.add_step(0, "clock s +5us")

@@ -1,0 +1,127 @@
+"""Runs just outside the exemptions of the cluster's checks."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from pyredis.base.quorum import majority
+from pyredis.cluster import configuration
+from pyredis.cluster.model.view import Cluster
+from pyredis.cluster.rules import election, health
+from pyredis.lab.checks.losses import Cause
+from pyredis.lab.run.simulation import Simulation
+from pyredis.replication.role import Replication
+from tests.lab.losses import causes, deletes, run, violation
+
+IMPORT = """
+    cluster 3 x 1
+    config *: appendonly yes
+    config *: appendfsync always
+    load w to slot 0 from 2s until 2900ms mix none
+    at 3s reshard 0 to b1 steps 4   # b1 has the keys, and a1 still owns the slot.
+    at 4600ms start b1
+    end 5s
+"""
+
+
+def one_less_than_a_majority(voters: int) -> int:
+    return majority(voters) - 1
+
+
+def test_a_replaced_primary_votes_for_a_second_winner_but_its_successor_does_not(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: two winners of an epoch in which a primary and its successor have both voted."""
+    text = """
+        cluster {a1} {b1} {c1,c2} {d1,d2} {e1}
+        at 3s partition {c1,d1,d2} from {a1,b1,c2,e1}
+        at 3500ms c2: CLUSTER FAILOVER FORCE
+        at 3700ms d2: CLUSTER FAILOVER FORCE
+        end 5s
+    """
+    monkeypatch.setattr(election, "majority", one_less_than_a_majority)
+    assert "has two winners" in violation(run(text), "winner")
+
+
+@pytest.mark.slow
+def test_the_reports_are_too_few_even_with_a_primary_without_slots(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: a FAIL for which the reports of such primaries complete a majority."""
+    text = """
+        cluster 5 x 1
+        nodes n1
+        config *: cluster-node-timeout 1000
+        at 1s add-node n1
+        at 8s partition a1 from {b1,n1}
+        end 12s
+    """
+    monkeypatch.setattr(health, "majority", one_less_than_a_majority)
+    assert "flags the healthy a1 as FAIL" in violation(run(text), "false-alarm")
+
+
+def test_a_node_forgets_an_import_without_a_power_cut(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Exempt: the keys of a slot whose IMPORTING mark was lost in a power cut."""
+    write = configuration.write
+
+    def omit_imports(cluster: Cluster) -> str:
+        return re.sub(r" \[\d+-<-\w+\]", "", write(cluster))
+
+    monkeypatch.setattr(configuration, "write", omit_imports)
+    assert "b1 lost write 0" in violation(run(f"{IMPORT}at 4500ms kill b1"), "restart")
+
+
+def test_a_power_cut_loses_imported_keys_but_not_the_mark() -> None:
+    """Exempt: the keys of a slot that the restarted node neither owns nor imports."""
+
+    def skip_the_aof(simulation: Simulation) -> None:
+        simulation.nodes["b1"].parts.aof.feed.flush = lambda *args, **options: None
+
+    outcome = run(f"{IMPORT}at 4500ms power-off b1", (2.9, skip_the_aof))
+    assert "b1 lost write 0" in violation(outcome, "restart")
+
+
+def test_a_source_deletes_a_key_of_which_a_replaced_target_has_only_an_old_copy() -> None:
+    """Exempt: the writes that MIGRATE has sent to a primary that has been replaced."""
+    text = """
+        cluster {a1} {b1,b2} {c1}
+        config *: cluster-node-timeout 5000
+        load w to slot 0 from 3s until 6s mix none
+        at 5s partition b2 from {a1,b1,c1}
+        at 5100ms b2: CLUSTER FAILOVER TAKEOVER
+        at 5500ms reshard 0 to b1 steps 2
+        at 5800ms a1: MIGRATE {b1} ledger:{3560}w 0 1000 COPY
+        expect at 6s b1: DBSIZE == 1
+        at 7s heal
+        end 10s
+    """
+    assert "a1 deleted them" in violation(run(text, (6.5, deletes("a1"))))
+
+
+def test_a_promoted_replica_deletes_the_keys_of_a_moved_slot_without_open_slots(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: the same deletion with that extension."""
+    text = """
+        cluster {a1,a2} {b1} {c1}
+        config *: cluster-node-timeout 1000
+        load w to slot 0 from 2500ms until 3s mix none
+        at 3500ms partition a1 from a2
+        at 3500ms reshard 0 to b1
+        at 4s b1: FLUSHALL   # Now only a2 has the writes.
+        at 4s power-off a1
+        end 9s
+    """
+    unfollow = Replication.unfollow
+
+    def delete_all_keys(replication: Replication) -> None:
+        unfollow(replication)
+        db = replication.engine.ks.dbs[0]
+        for key in list(db.data):
+            db.remove(key)
+
+    assert causes(run(f"{text}set ha-extensions open-slots")) == {Cause.INTERRUPTED_MOVE}
+    monkeypatch.setattr(Replication, "unfollow", delete_all_keys)
+    assert "a2 deleted them" in violation(run(text))
