@@ -347,8 +347,8 @@ class LossAnalysis:
         ):
             return True
         election = first.start.election
-        if replaced and election is not None and election.replaced == replaced:
-            return True  # Two leaders have replaced the same primary, by the owner and the source.
+        if replaced and election and (election.is_named or election.replaced == replaced):
+            return True  # An operator or another leader had promoted the owner in parallel.
 
         # One case is left: the owner started as a second primary, and then a failover replaced the
         # first one by the source.

@@ -8,6 +8,7 @@ replica. But one that the leader itself found eligible counts too, whatever faul
 After a restart of a primary, its replicas can have different histories. Redis still takes the
 greater offset, so the other replica could not have been promoted. Nor could a replica that lost its
 link long before the leader's SDOWN, even if only TILT or the leader's restart made that SDOWN late.
+``best-copy`` looks at the histories, but it has to choose as Redis does if INFO shows none.
 """
 
 from __future__ import annotations
@@ -38,6 +39,7 @@ _RECONNECT_US: Final = 4 * US_PER_S  # time until a replica that has returned is
 # The greatest age of an eligible replica's INFO, with the primary down and with it up.
 _INFO_AGE_ODOWN_US: Final = 5 * US_PER_S
 _INFO_AGE_US: Final = 30 * US_PER_S
+_INFO_PERIOD_US: Final = US_PER_S  # A failover asks a replica again only if its INFO is this old.
 _LINK_DOWN_FACTOR: Final = 10  # A replica may have lost its link 10 x down-after before SDOWN.
 
 
@@ -75,6 +77,19 @@ class _Selection(NamedTuple):
         return max((each for each in times if each <= self.begun_us), default=self.begun_us)
 
 
+class _Data(NamedTuple):
+    """What the INFO of a server can show about its data, apart from the offset."""
+
+    replid: str
+    has_keys: bool
+
+    @classmethod
+    def of(cls, node: SimDataNode) -> _Data:
+        """Describe the data that a server has now."""
+        has_keys = any(db.data for db in node.engine.ks.dbs)
+        return cls(node.parts.replication.history.replid, has_keys)
+
+
 class SentinelFailoverModel(FailoverModel):
     """The rules that explain Sentinel's promotions to the checker of lost writes."""
 
@@ -84,28 +99,28 @@ class SentinelFailoverModel(FailoverModel):
     def __init__(self, run: Simulation) -> None:
         super().__init__(run)
         self._used: set[_Selection] = set()  # those that have explained a promotion
-        self._replids: dict[str, list[tuple[int, str]]] = {}  # by server: since when, and which
+        self._data: dict[str, list[tuple[int, _Data]]] = {}  # by server: since when, and which
         # By server: since when, and whether it has lost an established link to its primary.
         self._link_losses: dict[str, list[tuple[int, bool]]] = {}
 
     def on_batch(self, node: SimDataNode) -> None:
-        """Also record a change of the server's replication ID, or of its link to a primary."""
+        """Also record a change of the server's ``_Data``, or of its link to a primary."""
         super().on_batch(node)
-        replid = node.parts.replication.history.replid
-        changes = self._replids.setdefault(node.name, [])
-        if not changes or changes[-1][1] != replid:
-            changes.append((self.run.world.now_us, replid))
+        data = _Data.of(node)
+        changes = self._data.setdefault(node.name, [])
+        if not changes or changes[-1][1] != data:
+            changes.append((self.run.world.now_us, data))
         is_lost = node.parts.replication.replica.down_since_ms is not None
         losses = self._link_losses.setdefault(node.name, [])
         if not losses or losses[-1][1] != is_lost:
             losses.append((self.run.world.now_us, is_lost))
 
-    def _replid_at(self, node: SimDataNode, time_us: int) -> str:
-        """Return the replication ID that a server had at an earlier time."""
-        for since_us, replid in reversed(self._replids.get(node.name, [])):
+    def _data_at(self, node: SimDataNode, time_us: int) -> _Data:
+        """Describe the data that a server had at an earlier time."""
+        for since_us, data in reversed(self._data.get(node.name, [])):
             if since_us <= time_us:
-                return replid
-        return node.parts.replication.history.replid
+                return data
+        return _Data.of(node)
 
     def election(self, node: SimDataNode, old: SimDataNode | None, since_us: int) -> ElectionRecord:
         """Return how ``node``, which has just been promoted, was chosen."""
@@ -185,8 +200,10 @@ class SentinelFailoverModel(FailoverModel):
         info_age_us = _INFO_AGE_ODOWN_US if selection.is_odown else _INFO_AGE_US
         eligible = [each for each in self.replicas() if each.name in dict(selection.offsets)]
         candidates = dict.fromkeys(eligible, selection.time_us - info_age_us)
+        # Only ``best-copy`` waits for an INFO from after the failure.
+        lag_us = _INFO_PERIOD_US if selection.ignores_data else 0
         for each in self._healthy_replicas(node, selection):
-            candidates[each] = selection.begun_us
+            candidates[each] = selection.begun_us - lag_us
         return {
             each: time_us
             for each, time_us in candidates.items()
@@ -198,13 +215,28 @@ class SentinelFailoverModel(FailoverModel):
     ) -> bool:
         """Return whether Redis' rule prefers ``node`` by an offset of another history."""
         offsets = dict(selection.offsets)
-        if not selection.ignores_data or not {node.name, rival.name} <= offsets.keys():
+        if not {node.name, rival.name} <= offsets.keys():
+            return False
+        if not selection.ignores_data and self._can_compare(node, rival, selection.time_us):
             return False
         if offsets[node.name] < offsets[rival.name]:
             return False
         history = node.parts.replication.history
         # By now the rival may have copied the winner, together with its replication ID.
-        return self._replid_at(rival, selection.time_us) not in (history.replid, history.replid2)
+        replid = self._data_at(rival, selection.time_us).replid
+        return replid not in (history.replid, history.replid2)
+
+    def _can_compare(self, node: SimDataNode, rival: SimDataNode, time_us: int) -> bool:
+        """Return whether ``best-copy`` could see which of two servers had the better data.
+
+        It cannot if ``node`` had keys, and ``rival`` had a replication ID that no other server has
+        ever had. That is the case after a restart from an AOF, which stores no ID.
+        """
+        if not self._data_at(node, time_us).has_keys:
+            return True
+        replid = self._data_at(rival, time_us).replid
+        others = (changes for name, changes in self._data.items() if name != rival.name)
+        return any(data.replid == replid for changes in others for _, data in changes)
 
     def _healthy_replicas(self, node: SimDataNode, selection: _Selection) -> list[SimDataNode]:
         """Return the other replicas that the leader has had no reason to exclude."""
