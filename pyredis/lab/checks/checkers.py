@@ -53,6 +53,7 @@ from pyredis.lab.world.network import Endpoint
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import FailoverModel
+    from pyredis.lab.scenario.vocabulary import Check
 
 
 class Checkers(CommonCheckers):
@@ -214,7 +215,7 @@ class Checkers(CommonCheckers):
         """Return whether a running primary is responsible for a client's writes."""
         return bool(self.loss_checker.serving(client))
 
-    def count_of(self, check: str) -> int:
+    def count_of(self, check: Check) -> int:
         """Return how often a check has had something to compare."""
         return self._copies.takeovers if check == "takeover" else super().count_of(check)
 

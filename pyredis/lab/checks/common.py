@@ -9,7 +9,7 @@ from pyredis.lab.checks.loss_checker import VIOLATION, Findings
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.checks.outcome import Violation
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.lab.scenario.vocabulary import CHECKS
+from pyredis.lab.scenario.vocabulary import CHECKS, Check
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.checked_run import CheckedRun
@@ -35,7 +35,7 @@ class CommonCheckers:
 
     def __init__(self, run: CheckedRun, report: Callable[[Violation], None]) -> None:
         self.findings: dict[str, Findings] = {}  # at the end, by client
-        self.checks_made = dict.fromkeys(CHECKS, 0)
+        self.checks_made: dict[Check, int] = dict.fromkeys(CHECKS, 0)
         self._now_us: Callable[[], int] = lambda: run.world.now_us
         self._run = run
         self._nodes = run.nodes
@@ -46,13 +46,13 @@ class CommonCheckers:
             node.on_defect = lambda text: self.fail("defect", text)
             node.on_endless_script = lambda text: self.fail("script", text + _SCRIPT_HINT)
 
-    def fail(self, kind: str, text: str) -> None:
+    def fail(self, kind: Check, text: str) -> None:
         """Report a violation."""
         if kind == "lost-write":
             self._has_reported_loss = True
         self._report(Violation(kind, text, self._now_us()))
 
-    def count_of(self, check: str) -> int:
+    def count_of(self, check: Check) -> int:
         """Return how often a check has had something to compare."""
         return self.checks_made.get(check, 0)
 

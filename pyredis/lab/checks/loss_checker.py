@@ -154,7 +154,7 @@ def grouped(client: SimClient, verdicts: Mapping[int, Verdict | None]) -> Iterat
         if verdict is not None:
             groups.setdefault(verdict, []).append(number)
     for (cause, why), found in groups.items():
-        yield LostWrites.of(client, found, VIOLATION if cause is None else cause.value, why)
+        yield LostWrites.of(client, found, VIOLATION if cause is None else cause, why)
 
 
 def _root(copy: DataCopy) -> PrimaryPeriod:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import enum
 from collections.abc import Iterable, Iterator
 from itertools import groupby
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.ledger import LEDGER, writer_of
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
 
 
-class Cause(enum.Enum):
+class Cause(enum.StrEnum):
     """Why an acknowledged write may be gone without a defect."""
 
     NOT_REPLICATED = "not-replicated"
@@ -41,6 +41,10 @@ class Cause(enum.Enum):
     or had to choose between two histories."""
     INTERRUPTED_MOVE = "interrupted-move"
     """A failover or a restart during the move of a slot separated the slot from its keys."""
+
+
+LossKind = Cause | Literal["violation", "unknown"]
+"""How a loss is reported. On real processes, its cause is unknown."""
 
 
 class Verdict(NamedTuple):
@@ -65,7 +69,7 @@ class LostWrites(NamedTuple):
 
     client: str
     key: str  # of its ledger
-    cause: str  # the value of a ``Cause``, "violation", or "unknown" on real processes
+    cause: LossKind
     why: str
     numbers: tuple[int, ...]  # ascending
     nodes: tuple[str, ...]  # that acknowledged them
@@ -74,7 +78,7 @@ class LostWrites(NamedTuple):
     confirmed: int | None  # for how many WAIT counted all replicas asked for; None without WAIT
 
     @classmethod
-    def of(cls, client: SimClient, numbers: Iterable[int], cause: str, why: str) -> LostWrites:
+    def of(cls, client: SimClient, numbers: Iterable[int], cause: LossKind, why: str) -> LostWrites:
         """Summarize these lost writes of a client; there must be at least one."""
         ordered = tuple(sorted(numbers))
         marks = [client.ledger.acknowledged[number] for number in ordered]

@@ -13,6 +13,7 @@ from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.history.operations import History
 from pyredis.lab.scenario.comparison import Unmet
 from pyredis.lab.scenario.model import Scenario
+from pyredis.lab.scenario.vocabulary import Check
 from pyredis.lab.world.world import US_PER_S
 
 
@@ -51,7 +52,7 @@ class Outcome:
     trace_hash: str = ""
     until_us: int = 0  # later than the scenario's end if an expectation was still open then
     counters: dict[str, int] = field(default_factory=dict)
-    checks_made: dict[str, int] = field(default_factory=dict)  # how often, by the kind of the check
+    checks_made: dict[Check, int] = field(default_factory=dict)  # how often each was made
     lost: list[LostWrites] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
     refusals: list[str] = field(default_factory=list)  # the remarks about refused commands
@@ -91,5 +92,5 @@ class Outcome:
             yield f"  checks made: {_listed(self.checks_made)}"
 
 
-def _listed(numbers: dict[str, int]) -> str:
+def _listed(numbers: dict[str, int] | dict[Check, int]) -> str:
     return ", ".join(f"{name} {value}" for name, value in numbers.items())

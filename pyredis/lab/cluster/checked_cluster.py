@@ -11,6 +11,7 @@ from pyredis.lab.world.world import US_PER_MS
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.vocabulary import Check
 
 
 SLACK_US: Final = 600 * US_PER_MS
@@ -31,11 +32,11 @@ class CheckedCluster:
         """The simulated time."""
         return self._run.world.now_us
 
-    def count(self, check: str) -> None:
+    def count(self, check: Check) -> None:
         """Record that a check has had something to compare."""
         self._run.checkers.checks_made[check] += 1
 
-    def fail(self, check: str, text: str) -> None:
+    def fail(self, check: Check, text: str) -> None:
         """Report a violation."""
         self._run.checkers.fail(check, text)
 

@@ -56,11 +56,12 @@ if TYPE_CHECKING:
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Step
+    from pyredis.lab.scenario.vocabulary import Check
 
 _HEALTHY_PERIOD_US: Final = 2 * US_PER_S  # how often a cluster that is healthy is checked
 
 
-def bounds_ms(config: Config, *, needs_election: bool = False) -> dict[str, int]:
+def bounds_ms(config: Config, *, needs_election: bool = False) -> dict[Check, int]:
     """Return how long the cluster may take to recover, in ms, for each liveness check by name.
 
     The module docstring derives these bounds.
@@ -125,7 +126,7 @@ class ClusterLiveness:
         self._is_healthy = False
         self._disturbed_us = 0  # the time of the last disturbance
         self._checked_us: int | None = None  # the time of the last check that was due
-        self._stopwatches: defaultdict[str, _Stopwatch] = defaultdict(_Stopwatch)  # by property
+        self._stopwatches: defaultdict[Check, _Stopwatch] = defaultdict(_Stopwatch)
         self._exemptions = _Exemptions(self._nodes, unassigned=0 if run.scenario.shards else ALL)
         for node in self._nodes.values():
             node.on_command = self._on_command
@@ -187,7 +188,7 @@ class ClusterLiveness:
         if not members:
             return
         survey = _Survey(members, self._exemptions)
-        problems = {
+        problems: dict[Check, str] = {
             "one-owner": survey.ownership(),
             "served": survey.service(),
             "agreement": survey.agreement(),
@@ -205,7 +206,7 @@ class ClusterLiveness:
             self.last_healthy_since_us = self._world.now_us
             self._exemptions.on_recovery(survey.unclaimed)
 
-    def _record_success(self, kind: str) -> None:
+    def _record_success(self, kind: Check) -> None:
         stopwatch = self._stopwatches[kind]
         if not stopwatch.has_held_since(self._disturbed_us):  # Each recovery counts once.
             self._run.checkers.checks_made[kind] += 1
@@ -213,7 +214,7 @@ class ClusterLiveness:
         presumed_us = _HEALTHY_PERIOD_US if self._is_healthy else 0
         stopwatch.hold_until(self._world.now_us + presumed_us)
 
-    def _check_bound(self, kind: str, problem: str, survey: _Survey) -> None:
+    def _check_bound(self, kind: Check, problem: str, survey: _Survey) -> None:
         spent_us = self._stopwatches[kind].elapsed_us(self._world.now_us, self._disturbed_us)
         bound_us = survey.bound_ms(kind) * US_PER_MS + SLACK_US
         if spent_us > bound_us:
@@ -332,7 +333,7 @@ class _Survey:
         for node in self._primaries:
             self.unclaimed &= ~node.cluster.myself.slots
 
-    def bound_ms(self, kind: str) -> int:
+    def bound_ms(self, kind: Check) -> int:
         """Return how long the liveness check ``kind`` may keep failing in the current situation."""
         nodes = self._members.values()
         needs_election = any(_lost_voters(node, self._members) for node in nodes)

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.raft.damage import DamageChecks
+from pyredis.lab.scenario.vocabulary import Check
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.raft.rules import Raft, Role
 
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from pyredis.lab.raft.process import SimRaftNode
     from pyredis.raft.messages import Entry
 
-Violation = tuple[str, str]
+Violation = tuple[Check, str]
 """The name of a check, and a sentence."""
 
 _CALM_TIMEOUTS: Final = 3
@@ -217,7 +218,7 @@ class _Process:
 class Properties:
     """The checker of all these properties in a simulated group. It reports to ``violate``."""
 
-    def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[str, str], None]) -> None:
+    def __init__(self, nodes: Sequence[SimRaftNode], violate: Callable[[Check, str], None]) -> None:
         self._nodes = nodes
         self._violate = violate
         self._figure_3 = Figure3()

@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Final, NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol, cast
 
 from pyredis.base.sizes import portable_sizes
 from pyredis.data.keyspace.digest import data_digest
@@ -51,7 +51,7 @@ from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render, show_expectation, with_steps
 from pyredis.lab.scenario.tokenizer import show_time
-from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS
+from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS, Check
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
 from pyredis.lab.world.trace import Trace, show_reply
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -444,7 +444,7 @@ class Simulation:
         Counters of lost writes return an explanatory string if no write was acknowledged.
         """
         if what == "checks":
-            return self.checkers.count_of(name)
+            return self.checkers.count_of(cast(Check, name))  # The parser has verified it.
         clients = [each for each in self.clients.values() if name in ("", each.name)]
         if (count := client_count(what, clients, self.world.now_us)) is not None:
             return count

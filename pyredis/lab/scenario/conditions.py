@@ -189,7 +189,7 @@ class CheckCount:
 
     @classmethod
     def parse(cls, first: str, scope: Scope, words: Words) -> Self:
-        known = list(vocabulary.CHECKS)
+        known: list[str] = list(vocabulary.CHECKS)
         if scope.sentinels:
             known += vocabulary.GROUP_CHECKS
         if scope.is_cluster:

@@ -11,7 +11,7 @@ OPERATORS: Final[tuple[Operator, ...]] = get_args(Operator)
 CLIENT_COUNTERS: Final[tuple[ClientCounter, ...]] = get_args(ClientCounter)
 COUNTERS: Final[tuple[CounterName, ...]] = get_args(CounterName)
 DURATIONS: Final[tuple[DurationName, ...]] = get_args(DurationName)
-CHECKS: Final = (
+CommonCheck = Literal[
     "equal-data",
     "same-stream",
     "wait",
@@ -22,9 +22,10 @@ CHECKS: Final = (
     "takeover",
     "down",
     "client",
-)
+]
+CHECKS: Final[tuple[CommonCheck, ...]] = get_args(CommonCheck)
 """The kinds of checks that are made in every run: see ``checks/checkers.py``."""
-GROUP_CHECKS: Final = (
+GroupCheck = Literal[
     "vote",
     "leader",
     "config-epoch",
@@ -36,9 +37,10 @@ GROUP_CHECKS: Final = (
     "failover-time",
     "liveness",
     "agreement",
-)
+]
+GROUP_CHECKS: Final[tuple[GroupCheck, ...]] = get_args(GroupCheck)
 """The additional checks in runs with Sentinels: see ``pyredis/lab/sentinel/checks.py``."""
-CLUSTER_CHECKS: Final = (
+ClusterCheck = Literal[
     "vote",
     "winner",
     "epoch",
@@ -52,9 +54,10 @@ CLUSTER_CHECKS: Final = (
     "served",
     "agreement",
     "repair",
-)
+]
+CLUSTER_CHECKS: Final[tuple[ClusterCheck, ...]] = get_args(ClusterCheck)
 """The additional checks in cluster runs: see ``pyredis/lab/cluster/checks.py``."""
-RAFT_CHECKS: Final = (
+RaftCheck = Literal[
     "election-safety",
     "leader-append-only",
     "log-matching",
@@ -64,8 +67,12 @@ RAFT_CHECKS: Final = (
     "lonely-leader",
     "unbounded-queue",
     "liveness",
-)
+]
+RAFT_CHECKS: Final[tuple[RaftCheck, ...]] = get_args(RaftCheck)
 """The additional checks of Raft groups: see ``pyredis/lab/raft/``."""
+UncountedCheck = Literal["script", "student-code", "commit-kept", "false-match"]
+"""The checks that report violations, but for which ``checks of`` has no counter."""
+Check = Literal[CommonCheck, GroupCheck, ClusterCheck, RaftCheck, UncountedCheck]
 SENTINEL_EVENTS: Final = """
     +sdown -sdown +odown -odown +new-epoch +try-failover +vote-for-leader +elected-leader
     +failover-state-select-slave +selected-slave +failover-state-send-slaveof-noone

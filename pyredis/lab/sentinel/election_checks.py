@@ -24,6 +24,7 @@ from pyredis.sentinel.model.events import (
 if TYPE_CHECKING:
     from pyredis.lab.checks.common import CommonCheckers
     from pyredis.lab.run.simulation import Simulation
+    from pyredis.lab.scenario.vocabulary import Check
     from pyredis.sentinel.model.group import Group
 
 
@@ -217,7 +218,7 @@ class EpochChecks:
         for name in epochs.keys() - node.sentinel.groups.keys():
             del epochs[name]
 
-    def _on_conflict(self, check: str, election: _Election, rivals: str) -> None:
+    def _on_conflict(self, check: Check, election: _Election, rivals: str) -> None:
         """Report two leaders or primaries in an epoch, unless an operator took it without votes.
 
         In that case nothing decides between the two, so the group is not required to recover.

@@ -72,6 +72,7 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Step
+    from pyredis.lab.scenario.vocabulary import Check
     from pyredis.lab.sentinel.process import SimSentinelNode
     from pyredis.sentinel.model.group import Group
 
@@ -83,7 +84,7 @@ _LINK_DOWN_FACTOR: Final = 8  # Sentinel allows 10 x down-after; the rest covers
 class _Goal:
     """A state that every group must reach within a bound after the last fault."""
 
-    check: str
+    check: Check
     problem: Callable[[GroupView], str]  # returns "" if the state has been reached
     bound_us: Callable[[Group], int]
     counted_us: dict[str, int] = field(default_factory=dict)  # by group: the last fault checked
