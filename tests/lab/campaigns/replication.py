@@ -209,7 +209,8 @@ def _loads(
             nodes if rng.randrange(2) else nodes[:1],
             finds_primary=True,
             interval_us=rng.randrange(50, 200) * US_PER_MS,
-            start_us=rng.randrange(500, 1000) * US_PER_MS,
+            # The faults may leave no time for a write, so a client must be served before them.
+            start_us=rng.randrange(500) * US_PER_MS,
             end_us=end_us,
             mix=mix + extra,
             wait=Wait(1 + rng.randrange(2), rng.randrange(10, 300)) if rng.randrange(2) else None,
