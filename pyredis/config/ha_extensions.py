@@ -6,27 +6,21 @@ accepts every name and uses those of its own kind, so that one value serves a wh
 """
 
 from collections.abc import Iterable, Sequence
-from typing import Final
+from typing import Final, Literal, get_args
 
 from pyredis.config.kinds import ConfigError, Kind
 
-SENTINEL: Final[tuple[str, ...]] = (
-    "best-copy",
-    "early-demotion",
-    "addresses",
-)
+SentinelName = Literal["best-copy", "early-demotion", "addresses"]
 """The modules in ``sentinel/extensions/``."""
 
-CLUSTER: Final[tuple[str, ...]] = (
-    "fast-detection",
-    "open-slots",
-    "keep-keys",
-    "addresses",
-    "full-disk",
-)
+ClusterName = Literal["fast-detection", "open-slots", "keep-keys", "addresses", "full-disk"]
 """The modules in ``cluster/extensions/``."""
 
-ALL: Final = frozenset((*SENTINEL, *CLUSTER))
+ExtensionName = Literal[SentinelName, ClusterName]
+
+SENTINEL: Final[tuple[SentinelName, ...]] = get_args(SentinelName)
+CLUSTER: Final[tuple[ClusterName, ...]] = get_args(ClusterName)
+ALL: Final[frozenset[ExtensionName]] = frozenset(get_args(ExtensionName))
 
 
 def check_registered(package: str, names: Iterable[str], implemented: Iterable[str]) -> None:
@@ -37,7 +31,7 @@ def check_registered(package: str, names: Iterable[str], implemented: Iterable[s
     """
     known, attached = set(names), set(implemented)
     if missing := attached - known:
-        place = f"its name to {package.upper()} in pyredis/config/ha_extensions.py"
+        place = f"its name to {package.capitalize()}Name in pyredis/config/ha_extensions.py"
     elif missing := known - attached:
         place = f"its class to EXTENSIONS in {package}/extensions/__init__.py"
     else:
@@ -45,30 +39,32 @@ def check_registered(package: str, names: Iterable[str], implemented: Iterable[s
     raise ImportError(f"the extension '{min(missing)}' is not registered: add {place}")
 
 
-def parse(text: str) -> frozenset[str]:
+def parse(text: str) -> frozenset[ExtensionName]:
     """Return the names that ``all``, ``none`` or ``NAME,...`` selects. Raises ConfigError."""
     text = text.lower()
     if text in ("all", "none"):
         return ALL if text == "all" else frozenset()
     names = frozenset(text.split(","))
-    if not names <= ALL:
+    if unknown := names.difference(ALL):
         raise ConfigError(
-            f"no extension is named '{min(names - ALL)}'; the value must be 'all', 'none', or some "
+            f"no extension is named '{min(unknown)}'; the value must be 'all', 'none', or some "
             f"of these, separated by commas: {', '.join(sorted(ALL))}"
         )
-    return names
+    return ALL.intersection(names)
 
 
-def show(names: frozenset[str]) -> str:
+def show(names: frozenset[ExtensionName]) -> str:
     """Return the text that ``parse`` turns into ``names``."""
     return "all" if names == ALL else ",".join(sorted(names)) or "none"
 
 
-class Extensions(Kind[frozenset[str]]):
+class Extensions(Kind[frozenset[ExtensionName]]):
     """A set of extensions, as the value of a directive."""
 
-    def parse(self, words: Sequence[str], current: frozenset[str]) -> frozenset[str]:
+    def parse(
+        self, words: Sequence[str], current: frozenset[ExtensionName]
+    ) -> frozenset[ExtensionName]:
         return parse(words[0])
 
-    def show(self, value: frozenset[str]) -> str:
+    def show(self, value: frozenset[ExtensionName]) -> str:
         return show(value)

@@ -18,7 +18,7 @@ from typing import Any, Literal, NamedTuple, TypedDict, Unpack, get_args
 
 from pyredis.base.log_levels import LogThreshold
 from pyredis.config import checks as check
-from pyredis.config.ha_extensions import Extensions
+from pyredis.config.ha_extensions import ExtensionName, Extensions
 from pyredis.config.kinds import (
     INT_MAX,
     INT_MIN,
@@ -487,7 +487,7 @@ class Settings:
     repl_disable_tcp_nodelay: bool = yes_no(default=False)
     repl_backlog_size: int = size(_MB, 1, clamp=(16 * _KB, LONG_MAX))
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
-    ha_extensions: frozenset[str] = special(
+    ha_extensions: frozenset[ExtensionName] = special(
         Extensions(),
         frozenset(),
         note="Changes to Redis' failover algorithms: none, all, or names with commas.",

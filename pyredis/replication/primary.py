@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.data.keyspace.unit import FeedKind
 from pyredis.persistence.saver import ALL
 from pyredis.protocol.resp import NO_REPLY, Error, Reply, encode_command
 from pyredis.replication.attached_replica import AttachedReplica, Phase
@@ -49,7 +50,7 @@ if TYPE_CHECKING:
 class Primary:
     """The replicas of this server, and the producer of the replication stream that they receive."""
 
-    kind = "replicas"  # as a ``Feed``, which gets every write through ``take``
+    kind: FeedKind = "replicas"  # as a ``Feed``, which gets every write through ``take``
 
     def __init__(
         self,

@@ -9,6 +9,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from pyredis.config.ha_extensions import ExtensionName
+
 PORT_MAX: Final = 65535
 
 
@@ -65,7 +67,7 @@ class Settings:
     resolve_hostnames: bool = False
     announce_hostnames: bool = False
     deny_scripts_reconfig: bool = True
-    ha_extensions: frozenset[str] = frozenset()
+    ha_extensions: frozenset[ExtensionName] = frozenset()
     ha_data_wait: int = -1  # in milliseconds; -1: ten times down-after-milliseconds
 
 

@@ -40,7 +40,7 @@ def test_a_wrong_name_is_refused_with_the_right_ones(text: str) -> None:
 
 
 def test_a_class_without_a_name_fails_with_the_file_of_the_names() -> None:
-    with pytest.raises(ImportError, match=r"'new'.* SENTINEL in pyredis/config/ha_extensions\.py"):
+    with pytest.raises(ImportError, match=r"'new'.* SentinelName in pyredis/config/ha_extensions"):
         check_registered("sentinel", names=["old"], implemented=["old", "new"])
 
 

@@ -25,7 +25,7 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.config.kinds import encode
-from pyredis.engine.acl.log import AclLog, DenialContext
+from pyredis.engine.acl.log import AclLog, DenialContext, DenialReason
 from pyredis.engine.acl.rules import READ, WRITE, Denial
 from pyredis.engine.acl.user import User
 from pyredis.engine.acl.users import DEFAULT, Acl, AclError
@@ -250,7 +250,12 @@ class AclEnforcer:
         return denial_text(session.user, denial, entry, argv)
 
     def _record(
-        self, session: Session, reason: str, context: DenialContext, what: bytes, user: bytes
+        self,
+        session: Session,
+        reason: DenialReason,
+        context: DenialContext,
+        what: bytes,
+        user: bytes,
     ) -> None:
         engine = self._engine
         engine.stats.denied[reason] += 1

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Literal
 
+DenialReason = Literal["command", "key", "channel", "database", "auth", "tls-cert"]
 DenialContext = Literal["toplevel", "multi", "lua"]
 
 _GROUPING_WINDOW: Final = 10
@@ -22,13 +23,10 @@ _GROUPED_MS: Final = 60_000
 
 @dataclass(slots=True)
 class AclLogEntry:
-    """One entry of ACL LOG: a denied command or a failed authentication.
-
-    ``reason`` is command, key, channel, database, auth or tls-cert.
-    """
+    """One entry of ACL LOG: a denied command or a failed authentication."""
 
     number: int
-    reason: str
+    reason: DenialReason
     context: DenialContext
     object: bytes
     user: bytes
@@ -62,7 +60,7 @@ class AclLog:
         self,
         now_ms: int,
         monotonic_ms: int,
-        reason: str,
+        reason: DenialReason,
         context: DenialContext,
         what: bytes,
         user: bytes,

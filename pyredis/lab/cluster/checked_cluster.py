@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.config.ha_extensions import ExtensionName
 from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.world.world import US_PER_MS
@@ -49,7 +50,7 @@ class CheckedCluster:
         return self._run.network.route(sender.host, receiver.host).blocked
 
 
-def uses(extension: str, *nodes: SimClusterNode) -> bool:
+def uses(extension: ExtensionName, *nodes: SimClusterNode) -> bool:
     """Return whether all these nodes have an extension in ``ha-extensions``."""
     return all(extension in node.engine.config.ha_extensions for node in nodes)
 

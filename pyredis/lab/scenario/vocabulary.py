@@ -4,9 +4,8 @@ from typing import Final, Literal, get_args
 
 from pyredis.lab.measures import ClientCounter, CounterName, DurationName
 
-Operator = Literal["==", "!=", "<", "<=", ">", ">=", "contains", "lacks", "in"]
-
 Deployment = Literal["replication", "sentinels", "cluster", "raft"]
+Operator = Literal["==", "!=", "<", "<=", ">", ">=", "contains", "lacks", "in"]
 OPERATORS: Final[tuple[Operator, ...]] = get_args(Operator)
 CLIENT_COUNTERS: Final[tuple[ClientCounter, ...]] = get_args(ClientCounter)
 COUNTERS: Final[tuple[CounterName, ...]] = get_args(CounterName)

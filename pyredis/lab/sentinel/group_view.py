@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.config.ha_extensions import ExtensionName
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.client.replies import text
@@ -231,7 +232,7 @@ class GroupViews:
         return [self._run.nodes[name] for name in names if name in self._run.nodes]
 
 
-def extensions_of(group: Group) -> frozenset[str]:
+def extensions_of(group: Group) -> frozenset[ExtensionName]:
     """Return the value of ``ha-extensions`` on the Sentinel that has this view of a group."""
     return group.shared.settings.ha_extensions
 

@@ -24,6 +24,7 @@ import contextlib
 import errno
 from typing import TYPE_CHECKING, Final
 
+from pyredis.data.keyspace.unit import FeedKind
 from pyredis.persistence.aof.position import PositionNotes
 from pyredis.persistence.aof.progress import Progress
 from pyredis.persistence.aof.stats import WriteStats
@@ -49,7 +50,7 @@ class AofFeed:
     It is inactive until ``open`` gives it a file.
     """
 
-    kind = "aof"
+    kind: FeedKind = "aof"
 
     def __init__(self, engine: Engine, child: ChildManager, errors: DiskErrors) -> None:
         self.engine = engine

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Address
 from pyredis.data.keyspace.field_expiry import delete_all_expired
+from pyredis.data.keyspace.unit import FeedKind
 from pyredis.engine.sessions.pubsub import PubSub
 from pyredis.persistence.functions import Policy
 from pyredis.persistence.loading import LoadError, Loading
@@ -43,7 +44,7 @@ _CHILD_TITLE: Final = "redis-raft-snapshot"
 class Effects:
     """The feed of a leader: what its commands have changed since the last entry."""
 
-    kind = "replicas"  # so that it also gets PUBLISH
+    kind: FeedKind = "replicas"  # so that it also gets PUBLISH
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine

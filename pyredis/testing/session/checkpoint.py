@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple, TypeVar
 
 from pyredis.config.config import BY_NAME, encode
+from pyredis.data.keyspace.unit import FeedKind
 from pyredis.engine.acl.user import User
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
@@ -50,7 +51,7 @@ class _Write(NamedTuple):
 class _Journal:
     """A feed that notes the writes since a snapshot."""
 
-    kind = "aof"  # so that it gets no PUBLISH
+    kind: FeedKind = "aof"  # so that it gets no PUBLISH
 
     def __init__(self) -> None:
         self.first_writes: list[_Write] = []  # of those that are to be undone
