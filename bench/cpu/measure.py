@@ -9,7 +9,7 @@ hide a third of the difference.
 import os
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from statistics import geometric_mean, median
 from typing import Final
 
@@ -142,17 +142,22 @@ def cpu_us(server: Server, clients: Clients, work: list[Pipeline]) -> float:
 
 
 def measure_cases(plan: Plan, cases: Iterable[Case]) -> dict[Case, Cost]:
-    """Return the cost of each case. The cases of one setting share a pair of servers."""
+    """Return the cost of each case. The cases of one setting share a pair of servers.
+
+    Each round visits all cases. The speed of a virtual machine can halve for several seconds, even
+    without load, and that must not affect all rounds of one case.
+    """
     names: dict[str, list[str]] = {}
     for name, setting in dict.fromkeys(cases):
         names.setdefault(setting, []).append(name)
-    return {
-        (name, setting): cost
-        for setting, found in names.items()
-        for name, cost in zip(
-            found, measure(plan, SETTINGS[setting], map(WORKLOADS.__getitem__, found)), strict=True
-        )
-    }
+    costs = {(name, setting): Cost([]) for setting in names for name in names[setting]}
+    for _ in range(plan.rounds):
+        for setting, found in names.items():
+            workloads = [WORKLOADS[name] for name in found]
+            measured = measure(replace(plan, rounds=1), SETTINGS[setting], workloads)
+            for name, cost in zip(found, measured, strict=True):
+                costs[name, setting].rounds.extend(cost.rounds)
+    return costs
 
 
 def _title(case: Case) -> str:
@@ -166,7 +171,8 @@ def ratio_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
         column: geometric_mean([line.figures[column] for line in lines])
         for column in lines[0].figures
     }
-    return Table("CPU time per request", [*lines, Line("geometric mean", means)])
+    note = "A machine's speed varies over time, so compare rows by their ratios, not their times."
+    return Table("CPU time per request", [*lines, Line("geometric mean", means)], note)
 
 
 def penalty_table(costs: Mapping[Case, Cost], cases: Iterable[Case]) -> Table:
