@@ -8,7 +8,7 @@ import pytest
 
 from tests.commands.zsets import events, follow, select_protocol, zset_of
 from tests.support import DifferentialClient, EngineClient, new_client
-from tests.support.steps import at_most_lines
+from tests.support.steps import at_most_lines, lines_of
 
 INPUTS = [
     "1 x",
@@ -198,3 +198,13 @@ def test_source_repeated_thousands_of_times_is_handled(client: EngineClient) -> 
         found = client("ZINTER", 5000, *["a"] * 5000, "WITHSCORES")
         assert found[:4] == [b"0", b"0", b"1", b"625"]
         assert client("ZINTERCARD", 5000, *["a"] * 5000) == 1000
+
+
+@pytest.mark.parametrize("name", ["ZINTER", "ZUNION"])
+def test_a_missing_key_that_is_repeated_often_is_visited_once(
+    client: EngineClient, name: str
+) -> None:
+    client("ZADD", "present", 1, "x")
+    usual_lines = lines_of(lambda: client(name, 1000, *["present"] * 1000))
+    with at_most_lines(1.2 * usual_lines):
+        assert client(name, 1000, *["missing"] * 1000) == []

@@ -45,6 +45,8 @@ _SCORED: Final = frozenset((b"WITHSCORES",))
 _LIMITED: Final = frozenset((b"LIMIT",))
 
 _UNMERGED_SOURCES_MAX: Final = 64
+# Repeated keys are recognized by the identity of their members, so all missing keys share these.
+_NO_MEMBERS: Final[dict[bytes, float]] = {}
 _HISTORY: Final = [("8.8.0", "Added the aggregate `COUNT`.")]
 
 _UNION_COST: Final = (
@@ -63,7 +65,7 @@ _DIFF_COST: Final = (
 # Algebra
 
 
-@dataclass
+@dataclass(slots=True)
 class Source:
     """An input set with its weight. ``held`` maps members to scores, or to None for a plain set."""
 
@@ -239,7 +241,7 @@ def _sources(ctx: Context, name: str, args: tuple[bytes, ...]) -> list[Source]:
 def _source(ctx: Context, key: bytes) -> Source:
     value = ctx.db.read(key)
     if value is None:
-        return Source({})
+        return Source(_NO_MEMBERS)
     if type(value) is ZSet:
         return Source(value.scores)
     if type(value) is Set:
