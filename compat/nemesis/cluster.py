@@ -18,7 +18,6 @@ from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, S
 from pyredis import local
 from pyredis.local.cluster import is_served, is_synced
 from pyredis.protocol.client.blocking import ClientError
-from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.nodes import Line, read_line
 
 _SHARDS = 3
@@ -74,19 +73,6 @@ class ClusterDeployment(Deployment):
         primary, *replicas = self.copies(tag)
         replicas = replicas or [each for each in self.servers if each is not primary][:1]
         return Roles(primary, _pick(rng, replicas), tag)
-
-    def may_erase(self, server: Server) -> bool:
-        """A primary may lose its files only if its replica can be elected.
-
-        Redis elects no replica that has not reached its primary since its own start. The empty
-        primary would then return, and empty that replica too.
-        """
-        hosts = {line.host for line in self._lines() if line.primary_id == server.node.run_id}
-        replicas = [each for each in self.servers if each.host in hosts]
-        if not replicas:
-            return True
-        states = map(parse_info, self._answers(replicas, "INFO", "replication"))
-        return any(state.get("master_link_down_since_seconds") != "-1" for state in states)
 
     def disorder(self) -> str:
         views = set()

@@ -165,8 +165,14 @@ class Deployment(ABC):
         """Return what is wrong with the roles and the links, or "" if all agree and are up."""
 
     def may_erase(self, server: Server) -> bool:
-        """Return whether the loss of this server's files is among the faults to be survived now."""
-        return True
+        """Return whether the deployment must survive it if this server now restarts without data.
+
+        A primary that has not been replaced would empty its replicas, in Redis as in pyredis.
+        """
+        try:
+            return all(self.primary(tag) is not server for tag in TAGS)
+        except ClientError:
+            return False
 
     def repair(self) -> str:
         """Do what is left to an operator after the faults; return what remains wrong, or ""."""

@@ -50,12 +50,22 @@ def _fault(name: str, *kinds: str) -> Callable[[Fault], Fault]:
 
 
 @contextlib.contextmanager
-def _killed(server: Server, erases: bool = False) -> Iterator[None]:
+def _killed(server: Server) -> Iterator[None]:
     server.kill()
-    if erases:
-        server.erase()
     yield
     server.launch()
+
+
+@contextlib.contextmanager
+def _erased(deployment: Deployment, server: Server) -> Iterator[None]:
+    with _killed(server):
+        yield
+        # This is decided last, because a second fault may have restarted the server meanwhile, or
+        # may have prevented the failover.
+        if not server.is_up and deployment.may_erase(server):
+            server.erase()
+        else:
+            deployment.notes.append(f"{server.name} has kept its files")
 
 
 @_fault("kill-primary")
@@ -75,12 +85,12 @@ def _kill_sentinel(deployment: Deployment, roles: Roles, rng: Random) -> Lasting
 
 @_fault("erase-primary")
 def _erase_primary(deployment: Deployment, roles: Roles, rng: Random) -> Lasting:
-    return _killed(roles.primary, erases=deployment.may_erase(roles.primary))
+    return _erased(deployment, roles.primary)
 
 
 @_fault("erase-replica")
 def _erase_replica(deployment: Deployment, roles: Roles, rng: Random) -> None:
-    with _killed(roles.replica, erases=deployment.may_erase(roles.replica)):
+    with _erased(deployment, roles.replica):
         pass
 
 
@@ -273,7 +283,7 @@ def schedule(
         else:
             offset_s = rng.choice([0, 0.5, timeout_s, timeout_s + 0.1, 2 * timeout_s])
         hold_s = 0.5 if set(faults) <= _INSTANT else rng.choice([0.5, 1.1, 2.5, 3, 4]) * timeout_s
-        if "erase-primary" in faults:  # back before a failover, it would empty its replicas
+        if "erase-primary" in faults:  # It is erased only after a failover, which takes time.
             hold_s = 4 * timeout_s
         rest_s = rng.choice([1, 2, 3]) * timeout_s
         seconds -= offset_s * (len(faults) - 1) + hold_s + rest_s

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
+from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from compat.nemesis.__main__ import count_failed, parse
+from compat.nemesis.deployment import Deployment, Roles
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.run import Plan
@@ -93,6 +97,19 @@ def test_only_a_loss_that_redis_shows_in_a_half_moved_slot_is_expected(
 def test_the_seeds_of_the_manual_draw_nearly_all_faults(kind: str) -> None:
     episodes = [each for seed in range(1, 11) for each in schedule(list(FAULTS[kind]), seed, 60, 2)]
     assert len(FAULTS[kind].keys() - {name for each in episodes for name in each.faults}) <= 1
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_primary_returns_empty_only_if_it_has_been_replaced(is_replaced: bool) -> None:
+    roles = Roles(primary=Mock(is_up=False), replica=Mock(), tag="a")
+    deployment = Mock()
+    deployment.may_erase = partial(Deployment.may_erase, deployment)
+    deployment.primary.return_value = roles.primary
+    with FAULTS["cluster"]["erase-primary"](deployment, roles, Random(1)):
+        if is_replaced:
+            deployment.primary.return_value = roles.replica
+    calls = [name for name, _, _ in roles.primary.method_calls]
+    assert calls == (["kill", "erase", "launch"] if is_replaced else ["kill", "launch"])
 
 
 def test_the_harmless_faults_exist() -> None:
