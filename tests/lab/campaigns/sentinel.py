@@ -55,6 +55,7 @@ from tests.lab.campaigns.slowness import slow_period
 _START_US: Final = 3 * US_PER_S  # discovery is complete by then
 _DISCOVERED_US: Final = 10 * US_PER_S  # the second INFO also shows the replicas that came late
 _REDISCOVERY_US: Final = 2500 * US_PER_MS  # a hello period, and some slack
+_LOOKUP_US: Final = 20 * US_PER_MS  # longer than a command waits for a healthy resolver
 _LAG_US: Final = 500 * US_PER_MS  # several writes of a client
 _SETTLE_US: Final = 300 * US_PER_S  # longer than every bound of the liveness checks
 _NO_FAILOVER: Final = EventCount("+switch-master", Comparison("==", "0"))
@@ -170,6 +171,8 @@ class _ScenarioGenerator(Deployment):
                 address = self.spelled(self.primary), f"{{{self.primary}.port}}"
                 words = "MONITOR", self.name, *address, str(self.quorum)
                 yield command(time_us, sentinel, "SENTINEL", *words)
+                # The group exists only once MONITOR has looked the host name up.
+                time_us += _LOOKUP_US
                 for option, value in self.group_options().items():
                     yield command(
                         time_us, sentinel, "SENTINEL", "SET", self.name, option, str(value)
