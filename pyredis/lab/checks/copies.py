@@ -151,10 +151,10 @@ class Copies:
         elif copy.replication.flushed and status.link_up:
             self._record_full_sync(copy)
 
-        commands = self._batch_commands[node.name]
-        for command in commands:
-            self._model.on_command(command)
-        commands.clear()
+        if self._batch_commands[node.name]:
+            for command in self._executed_in_batch(copy):
+                self._model.on_command(command)
+            self._batch_commands[node.name].clear()
 
     # Changes of the role
 
@@ -342,16 +342,22 @@ class Copies:
 
     # The commands of the current batch
 
-    def _replicaof_in_batch(self, copy: DataCopy) -> OperatorCommand | None:
+    def _executed_in_batch(self, copy: DataCopy) -> list[OperatorCommand]:
+        """Return the commands of this batch. With an EXEC, they include those that were queued."""
         commands = self._batch_commands[copy.node.name]
+        if not any(each.words == ("EXEC",) for each in commands):
+            return commands
+        transaction = self._model.last_transaction(copy.node.name)
+        queued_earlier = [each for each in transaction if each not in commands]
+        return queued_earlier + commands
+
+    def _replicaof_in_batch(self, copy: DataCopy) -> OperatorCommand | None:
+        commands = self._executed_in_batch(copy)
         return next((each for each in commands if each.begins_with("REPLICAOF")), None)
 
     def _deleting_command(self, copy: DataCopy, client: SimClient) -> OperatorCommand | None:
         """Return the command of this batch that deletes or replaces a client's ledger, if any."""
-        commands = self._batch_commands[copy.node.name]
-        if any(each.words == ("EXEC",) for each in commands):
-            commands = self._model.last_transaction(copy.node.name)
-        for command in commands:
+        for command in self._executed_in_batch(copy):
             if command.empties_database or command.may_delete(client.ledger.key):
                 return command
         return None

@@ -201,10 +201,17 @@ class ClusterLiveness:
         if any(problems.values()):
             self._is_healthy = False
             self.last_healthy_since_us = None
-        elif not self._is_healthy:
+        elif not self._is_healthy and not self._is_any_node_blocked():
             self._is_healthy = True
             self.last_healthy_since_us = self._world.now_us
             self._exemptions.on_recovery(survey.unclaimed)
+
+    def _is_any_node_blocked(self) -> bool:
+        """Return whether a node cannot read its messages now, for example during a MIGRATE.
+
+        The nodes may then only appear to agree, because an unread message can still change a view.
+        """
+        return any(node.now_us > self._world.now_us for node in self._nodes.values())
 
     def _record_success(self, kind: Check) -> None:
         stopwatch = self._stopwatches[kind]

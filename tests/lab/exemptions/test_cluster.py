@@ -13,7 +13,7 @@ from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.run.simulation import Simulation
 from pyredis.replication.role import Replication
-from tests.lab.losses import causes, deletes, run, violation
+from tests.lab.losses import CLUSTER, causes, deletes, run, violation
 
 IMPORT = """
     cluster 3 x 1
@@ -125,3 +125,44 @@ def test_a_promoted_replica_deletes_the_keys_of_a_moved_slot_without_open_slots(
     assert causes(run(f"{text}set ha-extensions open-slots")) == {Cause.INTERRUPTED_MOVE}
     monkeypatch.setattr(Replication, "unfollow", delete_all_keys)
     assert "a2 deleted them" in violation(run(text))
+
+
+@pytest.mark.slow
+def test_a_moved_slot_loses_its_owner_after_all_nodes_have_read_their_messages() -> None:
+    """Exempt: the same loss before that, when a late claim of the source may still be unread."""
+    text = """
+        cluster 3 x 1
+        config *: cluster-node-timeout 2000
+        at 3s reshard 0 to b1
+        end 13s
+    """
+
+    def block(simulation: Simulation) -> None:
+        node = simulation.nodes["b1"]
+        node.later(node.hold, 1_000_000)
+
+    def drop_the_slot(simulation: Simulation) -> None:
+        simulation.nodes["b1"].cluster.assign(1 << 0, None)
+
+    assert run(text, (3.05, block), (4, drop_the_slot)).succeeded
+    outcome = run(text, (3.05, block), (4.5, drop_the_slot))
+    assert "no node claims the slots 0" in violation(outcome, "one-owner")
+
+
+def test_a_node_takes_a_slot_although_the_transaction_has_not_assigned_it() -> None:
+    """Exempt: the keys of a slot that an operator's transaction has assigned to another node."""
+
+    def transaction(simulation: Simulation, *commands: str) -> None:
+        for command in ("MULTI", *commands, "EXEC"):
+            simulation.nodes["b1"].ask(command.encode().split(), lambda reply: None, "operator")
+
+    def assign(simulation: Simulation) -> None:
+        transaction(simulation, "CLUSTER DELSLOTS 0", "CLUSTER ADDSLOTS 0", "CLUSTER BUMPEPOCH")
+
+    def take(simulation: Simulation) -> None:
+        cluster = simulation.nodes["b1"].cluster
+        cluster.assign(1 << 0, cluster.myself)  # Its config epoch is larger than that of a1.
+        transaction(simulation, "PING")
+
+    assert causes(run(f"{CLUSTER}end 7s", (4, assign))) == {Cause.ORDERED}
+    assert "a1 deleted them" in violation(run(f"{CLUSTER}end 7s", (4, take)))
