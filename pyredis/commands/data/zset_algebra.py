@@ -45,7 +45,7 @@ _SCORED: Final = frozenset((b"WITHSCORES",))
 _LIMITED: Final = frozenset((b"LIMIT",))
 
 _UNMERGED_SOURCES_MAX: Final = 64
-# Repeated keys are recognized by the identity of their members, so all missing keys share these.
+# All missing keys share this dict, because ``_merge_repeats`` merges sources with the same dict.
 _NO_MEMBERS: Final[dict[bytes, float]] = {}
 _HISTORY: Final = [("8.8.0", "Added the aggregate `COUNT`.")]
 
