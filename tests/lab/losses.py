@@ -78,3 +78,13 @@ def follows(name: str, primary: str | None) -> Plant:
             node.later(node.parts.replication.follow, primary, 6379)
 
     return plant
+
+
+def transaction(name: str, *commands: str) -> Plant:
+    """Return an action: an operator sends the commands to a server, between MULTI and EXEC."""
+
+    def plant(simulation: Simulation) -> None:
+        for command in ("MULTI", *commands, "EXEC"):
+            simulation.nodes[name].ask(command.encode().split(), lambda reply: None, "operator")
+
+    return plant

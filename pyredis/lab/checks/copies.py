@@ -352,7 +352,7 @@ class Copies:
         return queued_earlier + commands
 
     def _replicaof_in_batch(self, copy: DataCopy) -> OperatorCommand | None:
-        commands = self._batch_commands[copy.node.name]
+        commands = self._executed_in_batch(copy)
         return next((each for each in commands if each.begins_with("REPLICAOF")), None)
 
     def _deleting_command(self, copy: DataCopy, client: SimClient) -> OperatorCommand | None:

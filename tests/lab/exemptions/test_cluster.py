@@ -13,7 +13,7 @@ from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.run.simulation import Simulation
 from pyredis.replication.role import Replication
-from tests.lab.losses import CLUSTER, causes, deletes, run, violation
+from tests.lab.losses import CLUSTER, causes, deletes, run, transaction, violation
 
 IMPORT = """
     cluster 3 x 1
@@ -151,18 +151,12 @@ def test_a_moved_slot_loses_its_owner_after_all_nodes_have_read_their_messages()
 
 def test_a_node_takes_a_slot_although_the_transaction_has_not_assigned_it() -> None:
     """Exempt: the keys of a slot that an operator's transaction has assigned to another node."""
-
-    def transaction(simulation: Simulation, *commands: str) -> None:
-        for command in ("MULTI", *commands, "EXEC"):
-            simulation.nodes["b1"].ask(command.encode().split(), lambda reply: None, "operator")
-
-    def assign(simulation: Simulation) -> None:
-        transaction(simulation, "CLUSTER DELSLOTS 0", "CLUSTER ADDSLOTS 0", "CLUSTER BUMPEPOCH")
+    assign = transaction("b1", "CLUSTER DELSLOTS 0", "CLUSTER ADDSLOTS 0", "CLUSTER BUMPEPOCH")
 
     def take(simulation: Simulation) -> None:
         cluster = simulation.nodes["b1"].cluster
         cluster.assign(1 << 0, cluster.myself)  # Its config epoch is larger than that of a1.
-        transaction(simulation, "PING")
+        transaction("b1", "PING")(simulation)
 
     assert causes(run(f"{CLUSTER}end 7s", (4, assign))) == {Cause.ORDERED}
     assert "a1 deleted them" in violation(run(f"{CLUSTER}end 7s", (4, take)))

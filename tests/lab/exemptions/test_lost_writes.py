@@ -11,7 +11,7 @@ from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import monitoring, selection
-from tests.lab.losses import SYNC, causes, follows, run, violation
+from tests.lab.losses import SYNC, causes, follows, run, transaction, violation
 
 GROUP = f"""
     nodes a b c
@@ -207,3 +207,16 @@ def test_a_restarted_primary_copies_its_own_replica() -> None:
         end 11s
     """
     assert "its own replica" in violation(run(text, (7, follows("a", "b"))))
+
+
+def test_a_primary_becomes_a_replica_although_the_transaction_has_no_replicaof() -> None:
+    """Exempt: the writes that a primary discards after a REPLICAOF in an operator's transaction."""
+    text = f"""
+        nodes a b
+        {SYNC}
+        load w to a until 2s mix none
+        end 6s
+    """
+    assert causes(run(text, (3, transaction("a", "REPLICAOF b 6379")))) == {Cause.ORDERED}
+    outcome = run(text, (3, transaction("a", "PING")), (3, follows("a", "b")))
+    assert "which no operator had requested" in violation(outcome)
