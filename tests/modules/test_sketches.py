@@ -149,6 +149,20 @@ def test_too_much_work_is_refused_unless_the_primary_has_done_it(
     assert len(ask(client, line)) == 100
 
 
+@pytest.mark.parametrize(
+    ("create", "query"),
+    [("CMS.INITBYDIM {0} 10 {0}", "CMS.QUERY"), ("TOPK.RESERVE {0} 1 10 {0} 0.9", "TOPK.COUNT")],
+)
+def test_an_item_of_a_megabyte_is_too_much_work_only_for_a_deep_sketch(
+    client: EngineClient, create: str, query: str
+) -> None:
+    item = bytes(1 << 20)
+    for depth in 14, 15:
+        ask(client, create.format(depth))
+    assert client(query, 14, item) == [0]
+    assert "too much work" in str(client(query, 15, item))
+
+
 def test_copies_of_one_item_cannot_inflate_a_cuckoo_filter(client: EngineClient) -> None:
     ask(client, "CF.RESERVE k 16 EXPANSION 2")
     assert client("CF.INSERT", "k", "ITEMS", *"a" * 120)[-1] == -1

@@ -62,7 +62,7 @@ class CountMin:
 
     def steps(self, items: Sequence[bytes]) -> float:
         """Estimate the work of counting or looking up items."""
-        return hashing_steps(items, 4 + 0.4 * self.depth, 0.1 + 0.003 * self.depth)
+        return hashing_steps(items, 4 + 0.4 * self.depth, 0.12 + 0.006 * self.depth)
 
     def assign_sum(self, weights: Mapping[CountMin, int]) -> None:
         """Become the weighted sum of sketches with the same dimensions.

@@ -116,7 +116,7 @@ class TopK:
     def steps(self, items: Sequence[bytes], *, adds: bool) -> float:
         """Estimate the work of counting or looking up items."""
         update = 1.1 * self.depth + 0.5 * len(self.heap).bit_length() if adds else 0
-        return hashing_steps(items, 5 + 0.4 * self.depth + update, 0.1 + 0.003 * self.depth)
+        return hashing_steps(items, 5 + 0.4 * self.depth + update, 0.12 + 0.006 * self.depth)
 
     def _decayed(self, count: int, arrivals: int) -> int:
         """Return what is left of a bucket's count after arrivals of other items. O(1)."""
