@@ -78,5 +78,9 @@ def table(targets: tuple[Target, Target], keys: int, core: int) -> Table:
                 if title:  # the others only prepare the next
                     figures = {f"{name} median": median(times_ms), f"{name} longest": max(times_ms)}
                     rows.setdefault(title, {}).update(figures)
-    note = f"CPU time in ms, for a pipeline of {BATCH} commands or for a single command."
+    note = (
+        f"CPU time in ms, for a pipeline of {BATCH} commands or for a single command. "
+        "Linux updates the CPU time of a running process only at timer ticks, "
+        "so a figure can be off by a few ms, and a short batch can show 0."
+    )
     return Table("The longest batch", [Line(*row) for row in rows.items()], note)
