@@ -30,12 +30,25 @@ OWN_PAGES = {"lost-writes": "docs/failover.md"}
 """The jobs whose figures are on another page than the evidence."""
 
 REPETITIONS = {
+    ("costs-large", "421e57ab"): (
+        "An MSETEX of 38,936 pairs took 281 ms, where the limit is 250 ms. "
+        "The same code took 160 ms in the next run."
+    ),
+    ("campaign-cluster", "c5098059"): (
+        "Two seeds failed a check with behavior that Redis also shows. The checks now accept it."
+    ),
+    ("campaign-sentinel", "c5098059"): (
+        "One scenario sent SENTINEL SET before MONITOR had finished. Its generator was corrected."
+    ),
+    ("lost-writes", "c5098059"): (
+        "A primary restarted with an erased disk before a failover, and both pyredis and Redis "
+        "lost confirmed writes. The job now erases a primary only after it has been replaced."
+    ),
     ("test-failovers", "8338ff6f"): (
         "Programs that hold a lock during a Sentinel switch failed more often than on Redis. "
         "These six cases were then added to the expected failures."
     ),
     ("mocks", "c576f6c3"): "On a busy machine, 1 of 1,470 results differed from that of Redis.",
-    ("causes", "c576f6c3"): "On a busy machine, it exceeded its time limit of 60 minutes.",
     ("switching", "86072968"): "The source of one suite could not be downloaded.",
 }
 """What went wrong in the first run, for each job and commit that passed only when repeated.
