@@ -158,7 +158,10 @@ class GroupLiveness:
         for node, group in groups.items():
             my_id = node.sentinel.settings.my_id
             seen[my_id] = record.addresses.get(my_id, {})
-            seen[my_id].update((each.name, each.host.address) for each in self._views.known(group))
+            # A Sentinel that is down may have lost power before it had saved its last discovery.
+            if node.state is not ProcessState.DOWN:
+                known = self._views.known(group)
+                seen[my_id].update((each.name, each.host.address) for each in known)
             if node.name in self._stalled and node.sentinel.shared.in_tilt:
                 record.tilt_us = self._world.now_us + PERIOD_US
                 if not group.primary.is_down:

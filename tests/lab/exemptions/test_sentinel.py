@@ -6,6 +6,7 @@ import pytest
 
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.sentinel.safeguards import adopt_no_config, allow_priority_0
+from pyredis.sentinel import configuration
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.votes import Vote
@@ -195,3 +196,25 @@ def test_a_restarted_primary_has_run_long_enough_to_be_probed() -> None:
         end 60s
     """
     assert STILL_DOWN in violation(run(text), "liveness")
+
+
+@pytest.mark.slow
+def test_a_restarted_sentinel_has_forgotten_a_replica_that_it_had_saved(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: a replica that the Sentinel was still saving when it lost power."""
+    text = f"""
+        nodes a b
+        {SYNC}
+        sentinels s
+        monitor m a quorum 1 down-after 1s failover-timeout 1s
+        at 2s b: REPLICAOF a   # The INFO at 10 s reveals it.
+        at 12s kill {{b,s}}
+        at 13s start {{b,s}}
+        end 55s
+    """
+    assert run(text).succeeded
+    assert run(f"{text}at 5s cut-write s 4").succeeded
+    ignored = configuration.DIRECTIVES["known-replica"]._replace(read=lambda *args: None)
+    monkeypatch.setitem(configuration.DIRECTIVES, "known-replica", ignored)
+    assert "b is a primary too" in violation(run(text), "liveness")
