@@ -8,7 +8,8 @@ too. Scenario: ``best-copy.txt``.
 server holds, as far as INFO shows. A primary that has restarted empty under ``startup-guard`` is
 down at once, before the replicas copy it. The choice is among the replicas that the plain rules
 would promote: if these exclude all, the group stays down, as in Redis. No empty replica is selected
-while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER.
+while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER. That
+command's failover is also aborted if the selected replica disconnects, since it may return empty.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
 If all servers were down, it counts from the start of the first; further restarts do not renew it.
@@ -61,6 +62,7 @@ class BestCopy(Extension):
             toolkit.refresh(group, now_ms, node, toolkit.failure_ms(group))
         self._track_outage(now_ms)
         self._abort_if_copy_lost(now_ms)
+        self._abort_if_target_lost(now_ms)
         return self._poll_new_primary(now_ms)
 
     def delay(self, now_ms: int) -> Delay | None:
@@ -119,6 +121,22 @@ class BestCopy(Extension):
             group.abort(now_ms, AbortReason.NO_ELIGIBLE_REPLICA, detail)
             group.last_attempt_ms = None  # Our wait replaces the plain one between attempts.
 
+    def _abort_if_target_lost(self, now_ms: int) -> None:
+        """Give up replacing a running primary if the selected replica may have restarted.
+
+        Its next INFO would come too late: a server that restarts empty in the primary role looks
+        as if it had been promoted.
+        """
+        group, attempt = self.group, self.group.failover
+        is_promoting = attempt.state in (State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION)
+        if not is_promoting or attempt.mode is not Mode.FORCED or not _is_serving_keys(group):
+            return
+        connection = group.target.link.commands
+        if not connection.is_open or connection.since_ms > attempt.state_ms:
+            detail = f"{group.target.name} was disconnected, and may have lost its data"
+            group.abort(now_ms, AbortReason.DISCONNECTED, detail)
+            group.last_attempt_ms = None  # A later failure of the primary must not have to wait.
+
     def _poll_new_primary(self, now_ms: int) -> int:
         """Poll a newly connected primary for INFO, and return when to do so again."""
         group = self.group
@@ -167,12 +185,17 @@ def _exclude_empty_replicas(group: Group, selection: Selection) -> None:
 
     The primary may have returned during the election, or an operator has requested the failover.
     """
-    primary = group.primary
-    if primary.is_down or not primary.report.is_primary or primary.report.is_empty:
+    if not _is_serving_keys(group):
         return
     for node in group.replicas.values():
         if holdings.holding(group, node) is copies.Holding.EMPTY:
             selection.exclude(node, Ineligibility.EMPTY)
+
+
+def _is_serving_keys(group: Group) -> bool:
+    """Return whether the primary is up, and its last INFO shows its role and some keys."""
+    primary = group.primary
+    return not primary.is_down and primary.report.is_primary and not primary.report.is_empty
 
 
 def _proven_copy(group: Group, node: MonitoredNode) -> copies.Copy:

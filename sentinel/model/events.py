@@ -263,7 +263,7 @@ class AbortReason(Enum):
 
     NOT_ELECTED = auto()
     NO_ELIGIBLE_REPLICA = auto()
-    DISCONNECTED = auto()  # no link to send the command on, for all of failover-timeout
+    DISCONNECTED = auto()  # the link to a server that the attempt needs has failed
     PROMOTION_TIMEOUT = auto()
     HANDOVER_REJECTED = auto()  # the primary replied to FAILOVER TO with an error
     HANDOVER_INCOMPLETE = auto()

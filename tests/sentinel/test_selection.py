@@ -458,3 +458,25 @@ end 19s
 """,
         extensions="best-copy",
     )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["kill", "power-off"])
+@pytest.mark.parametrize("fault_ms", [4999, 5070, 5170, 5250])
+@pytest.mark.parametrize("down_ms", [5, 600])
+def test_a_replica_that_restarts_empty_during_a_forced_failover_does_not_win(
+    fault: str, fault_ms: int, down_ms: int
+) -> None:
+    steps = f"""
+config b: replica-priority 10
+at 100ms b: REPLICAOF a   # It restarts as a primary.
+at 2s a: SET k v
+at 5s s: SENTINEL FAILOVER m
+at {fault_ms}ms {fault} b
+at {fault_ms + down_ms}ms start b
+at 8s kill {{a,b}}
+expect at 8s c: GET k == v
+eventually from 8s within 8s primary m == c
+end 8s
+"""
+    play(steps, replicas="c", sentinels="s", down_after="3s", extensions="best-copy")
