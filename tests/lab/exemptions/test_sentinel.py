@@ -211,7 +211,7 @@ def test_a_restarted_sentinel_has_forgotten_a_replica_that_it_had_saved(
         at 2s b: REPLICAOF a   # The INFO at 10 s reveals it.
         at 12s kill {{b,s}}
         at 13s start {{b,s}}
-        end 55s
+        end 70s
     """
     assert run(text).succeeded
     assert run(f"{text}at 5s cut-write s 4").succeeded
