@@ -37,8 +37,12 @@ REPETITIONS = {
     ("campaign-cluster", "c5098059"): (
         "Two seeds failed a check with behavior that Redis also shows. The checks now accept it."
     ),
-    ("campaign-sentinel", "c5098059"): (
+    ("campaign-sentinel", "00fa80fc"): (
         "One scenario sent SENTINEL SET before MONITOR had finished. Its generator was corrected."
+    ),
+    ("harm-sentinel", "00fa80fc"): (
+        "A check demanded that a Sentinel remember a replica that a power loss had kept it from "
+        "saving. The check was corrected."
     ),
     ("lost-writes", "c5098059"): (
         "A primary restarted with an erased disk before a failover, and both pyredis and Redis "
