@@ -81,10 +81,10 @@ def _divide(programs: Sequence[Program], event: str) -> list[list[Program]]:
     for program in programs:
         # Tasks need the asynchronous calls of a group, so the others check the blocking ones.
         is_task = program.place == "task"
-        # Cluster clients compute much while they retry. Beside many others, the default retries
+        # Cluster clients compute much while they retry. Beside many others, limited retries
         # slow down until they outlast the outage.
-        needs_quiet = event == "cluster-failover" and program.retries == "default"
-        shares[is_task, needs_quiet].append(program)
+        needs_quiet = event == "cluster-failover" and program.retries in ("default", "backoff")
+        shares[is_task, program.retries if needs_quiet else None].append(program)
     return list(shares.values())
 
 
