@@ -48,9 +48,9 @@ REPETITIONS = {
         "A primary restarted with an erased disk before a failover, and both pyredis and Redis "
         "lost confirmed writes. The job now erases a primary only after it has been replaced."
     ),
-    ("test-failovers", "8338ff6f"): (
-        "Programs that hold a lock during a Sentinel switch failed more often than on Redis. "
-        "These six cases were then added to the expected failures."
+    ("test-failovers", "25e1fa2f"): (
+        "In one run, a cluster client's retries outlasted the outage, but not on Redis. Other "
+        "clients slow such retries down, more so on pyredis, so they now use another cluster."
     ),
     ("mocks", "c576f6c3"): "On a busy machine, 1 of 1,470 results differed from that of Redis.",
     ("switching", "86072968"): "The source of one suite could not be downloaded.",
