@@ -1,11 +1,11 @@
-"""Hold loads on pyredis and on Redis 8.8, and ask whether each keeps up with what it accepts.
+"""Hold loads on pyredis and on Redis 8.8. Does each keep up, and does a bystander have to wait?
 
-    python -m compat.sustained --seed 7                    all cases, in about eight minutes
+    python -m compat.sustained --seed 7                    all cases, in about eleven minutes
     python -m compat.sustained --only expiry full-sync     some cases
     python -m compat.sustained --only expiry --no-redis    pyredis alone
 
-Redis gets each load at the rate that pyredis has reached. The exit status is 1 if a figure exceeds
-its limit on pyredis and not on Redis, or if a case cannot be completed. Needs Linux.
+Redis gets each long load at the rate that pyredis has reached. The exit status is 1 if a figure
+exceeds its limit on pyredis and not on Redis, or if a case cannot be completed. Needs Linux.
 """
 
 from __future__ import annotations

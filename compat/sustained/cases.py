@@ -3,37 +3,22 @@
 from __future__ import annotations
 
 import math
-import random
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Final
 
 from compat.environments import new_server
 from compat.servers import real_time_ms
-from compat.sustained.load import TAG, Load, draw, writes
+from compat.sustained import waits
+from compat.sustained.bystander import Bystander
+from compat.sustained.load import SLOW_SCRIPT, TAG, Load, draw, fill, writes
 from compat.sustained.run import Side, ticks, traffic_figures, watch
-from compat.sustained.verdict import LAG_S, Figure, Figures, backlog_s
+from compat.sustained.verdict import LAG_S, Figure, Figures, backlog_s, wait_figures
 from pyredis import local
 from pyredis.local.groups import follows
 from pyredis.protocol.client.info import parse_info
 
 Case = Callable[[Side], Figures]
-
-# The script takes at least ARGV[1] seconds. It cannot ask TIME, which stands still in a script.
-_SLOW_SCRIPT: Final = """
-redis.call('SET', KEYS[1], 'written')
-local deadline = os.clock() + ARGV[1]
-while os.clock() < deadline do end
-"""
-
-
-def _fill(server: local.Process, count: int, value_bytes: int, *options: object) -> list[str]:
-    """Write strings that cannot be compressed, with options of SET, and return their keys."""
-    keys = [f"kept:{number}" for number in range(count)]
-    with server.connect() as client:
-        client.pipeline(("SET", key, random.randbytes(value_bytes), *options) for key in keys)
-    return keys
 
 
 # Any load on each kind of deployment
@@ -51,7 +36,7 @@ def on_new_replica(load: Load, side: Side) -> Figures:
         new_server(side.server, "--repl-diskless-sync-delay", "0") as primary,
         new_server(side.server) as replica,
     ):
-        _fill(primary, 5000, 10_000)
+        fill(primary, 5000, 10_000)
         with side.traffic(primary, load) as traffic:
             return watch(traffic, primary, replica, attaches=True)
 
@@ -93,10 +78,13 @@ def eviction(side: Side) -> Figures:
     """Count the live keys that are evicted because expired ones take their room."""
     options = ("--maxmemory", "40mb", "--maxmemory-policy", "volatile-lru")
     with new_server(side.server, *options) as server:
-        keys = _fill(server, 10_000, 100, "EX", 3600)
-        with side.traffic(server, writes("ttl", 100, clients=50, depth=32)) as traffic:
+        keys = fill(server, 10_000, 100, "EX", 3600)
+        with (
+            Bystander(server.target) as bystander,
+            side.traffic(server, writes("ttl", 100, clients=50, depth=32)) as traffic,
+        ):
             time.sleep(10)
-            figures = traffic_figures(traffic)
+            figures = traffic_figures(traffic) | wait_figures(bystander.finish(), traffic.round_s)
         evicted = len(keys) - server.call("EXISTS", *keys)
     return figures | {"live keys evicted, of 10,000": Figure(evicted, 100)}
 
@@ -106,13 +94,13 @@ def clock(side: Side) -> Figures:
     script_ms = 400
     ttl_ms = 60_000
     with new_server(side.server) as server, server.connect() as client:
-        client.call("EVAL", _SLOW_SCRIPT, 1, TAG, 0)  # Unlike a pipeline, this raises an error.
+        client.call("EVAL", SLOW_SCRIPT, 1, TAG, 0)  # Unlike a pipeline, this raises an error.
         # A delay can only make the real deadline later than this one.
         earliest_ms = real_time_ms() + script_ms + ttl_ms
         *_, expired, _, deadline_ms = client.pipeline(
             [
                 ("SET", "old", 1, "PX", script_ms // 2),
-                ("EVAL", _SLOW_SCRIPT, 1, TAG, script_ms / 1000),
+                ("EVAL", SLOW_SCRIPT, 1, TAG, script_ms / 1000),
                 ("GET", "old"),
                 ("SET", "new", 1, "PX", ttl_ms),
                 ("PEXPIRETIME", "new"),
@@ -150,7 +138,7 @@ def slow_script(side: Side) -> Figures:
         shard = cluster.shards[0]
         _await_stream(shard.primary)
         with shard.primary.connect() as client:
-            client.call("EVAL", _SLOW_SCRIPT, 1, TAG, 6)
+            client.call("EVAL", SLOW_SCRIPT, 1, TAG, 6)
         cluster.wait_until_stable()
         is_replaced = _is_primary(shard.replica)
         owner = shard.replica if is_replaced else shard.primary
@@ -176,7 +164,7 @@ def loading_replica(side: Side) -> Figures:
         directives=["loading-process-events-interval-bytes 1024"],
     ) as group:
         old = group.primary()
-        _fill(old, 6000, 1000)
+        fill(old, 6000, 1000)
         _await_stream(old, replicas=2)
         old.call("CONFIG", "SET", "key-load-delay", 10_000)  # a minute for all keys
         with side.traffic(old, writes("set", 1000, clients=1, depth=1)._replace(rate=200)):
@@ -199,6 +187,7 @@ def bus_messages(side: Side) -> Figures:
         busy = cluster.shards[0].primary
         waiting = []
         with (
+            Bystander(busy.target) as bystander,
             side.traffic(busy, reads) as readers,
             side.traffic(cluster.shards[1].primary, messages) as publisher,
         ):
@@ -206,7 +195,7 @@ def bus_messages(side: Side) -> Figures:
                 sent = publisher.answered * batch
                 fields = parse_info(busy.call("CLUSTER", "INFO"))
                 waiting.append(sent - int(fields.get("cluster_stats_messages_publish_received", 0)))
-            figures = traffic_figures(readers)
+            figures = traffic_figures(readers) | wait_figures(bystander.finish(), readers.round_s)
     return figures | {
         "messages published": Figure(sent),
         "messages not arrived": Figure(max(0, waiting[-1])),
@@ -233,6 +222,13 @@ def cases(seed: int) -> dict[str, Case]:
         "full-sync": partial(on_new_replica, writes("set", 10_000, clients=50, depth=10)),
         "many-clients": partial(on_cluster, Load("ZINCRBY", increments, clients=600)),
         "bus-messages": bus_messages,
+        "documents": waits.documents,
+        "mass-expiry": waits.mass_expiry,
+        "long-pipelines": waits.long_pipelines,
+        "large-write": waits.large_write,
+        "bulk-writes": waits.bulk_writes,
+        "slow-snapshot": waits.slow_snapshot,
+        "slow-stream": waits.slow_stream,
         "drawn-node": partial(on_node, drawn["node"]),
         "drawn-replica": partial(on_new_replica, drawn["replica"]),
         "drawn-sentinel": partial(on_sentinel_group, drawn["sentinel"]),

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple, Self
 
 from bench.cpu.load import ErrorReply, skip_values
+from pyredis import local
 from pyredis.cluster.model.slots import tag_of
 from pyredis.protocol.client.blocking import Connection, Target, to_argv
 from pyredis.protocol.resp import encode_command
@@ -22,9 +23,18 @@ from pyredis.protocol.resp import encode_command
 TAG: Final = b"{%s}" % tag_of(0)
 """A key, or the start of a key, in the first shard of a cluster."""
 
+SERIAL: Final = b"<serial>"
+"""A part of a key that is replaced by the number of its pipeline."""
+
+SLOW_SCRIPT: Final = """
+if KEYS[1] then redis.call('SET', KEYS[1], 'written') end
+local deadline = os.clock() + ARGV[1]
+while os.clock() < deadline do end
+"""
+"""Takes at least ARGV[1] seconds. It cannot ask TIME, which stands still in a script."""
+
 TTL_MS: Final = 100
 DEPLOYMENTS: Final = ("node", "replica", "sentinel", "cluster")
-_SERIAL: Final = b"<serial>"  # a part of a key that is replaced by the number of its pipeline
 _REPLY_S: Final = 60
 _FAILOVER_ERRORS: Final = ("MOVED", "CLUSTERDOWN", "READONLY", "LOADING")
 _SCRIPT: Final = "redis.call('SET', KEYS[1], ARGV[1]) return redis.call('STRLEN', KEYS[1])"
@@ -60,7 +70,7 @@ def writes(kind: str, value_bytes: int, clients: int, depth: int, members: int =
         commands: dict[str, list[Command]] = {
             "set": [("SET", key, values[0])],
             "script": [("EVAL", _SCRIPT, 1, key, values[0])],
-            "ttl": [("SET", key + _SERIAL, values[0], "PX", TTL_MS)],
+            "ttl": [("SET", key + SERIAL, values[0], "PX", TTL_MS)],
             "unlink": [("ZADD", key, *scored), ("UNLINK", key)],
         }
         pipeline += commands[kind]
@@ -85,6 +95,14 @@ def draw(seed: int) -> dict[str, Load]:
     return loads
 
 
+def fill(server: local.Process, count: int, value_bytes: int, *options: object) -> list[str]:
+    """Write strings that cannot be compressed, with options of SET, and return their keys."""
+    keys = [f"kept:{number}" for number in range(count)]
+    with server.connect() as client:
+        client.pipeline(("SET", key, random.randbytes(value_bytes), *options) for key in keys)
+    return keys
+
+
 class Traffic:
     """The clients of a load, which run during a ``with`` block.
 
@@ -96,7 +114,7 @@ class Traffic:
         self.load = load
         request = b"".join(encode_command(to_argv(command)) for command in load.pipeline)
         self.pipeline_bytes = len(request)
-        self._pieces = request.split(_SERIAL)
+        self._pieces = request.split(SERIAL)
         self._target = target
         self._answered = [0] * load.clients
         self._serials = itertools.count()
@@ -128,6 +146,11 @@ class Traffic:
         return self.answered / (self._last_answer_s - self._started_s)
 
     @property
+    def round_s(self) -> float:
+        """The mean time in which each client gets one pipeline answered; 0 before the first."""
+        return self.load.clients / self.rate if self.answered else 0
+
+    @property
     def given_up(self) -> int:
         """The number of clients that have given up. It is valid only inside the block."""
         return sum(client.done() for client in self._clients)
@@ -150,7 +173,7 @@ class Traffic:
             connection.close()
 
     def _exchange(self, connection: Connection, serial: int) -> None:
-        connection.socket.sendall((b"%0*d" % (len(_SERIAL), serial)).join(self._pieces))
+        connection.socket.sendall((b"%0*d" % (len(SERIAL), serial)).join(self._pieces))
         missing = len(self.load.pipeline)
         while missing:
             connection.fill()

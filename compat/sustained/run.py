@@ -11,6 +11,7 @@ from typing import Final
 
 from bench.servers import parse_status
 from compat.sustained import verdict
+from compat.sustained.bystander import Bystander
 from compat.sustained.load import Load, Traffic
 from compat.sustained.verdict import MB, Figure, Figures, Sample
 from pyredis import local
@@ -109,21 +110,24 @@ def watch(
     attaches: bool = False,
     duration_s: float = HOLD_S,
 ) -> Figures:
-    """Sample servers under a running load, and return all figures that apply.
+    """Sample servers under a running load, beside a bystander. Return all figures that apply.
 
     The watch ends early if a process exceeds the ceiling for memory.
     """
-    primary.call("CONFIG", "RESETSTAT")
-    if replica is not None and attaches:
-        replica.call("REPLICAOF", *primary.address)
     samples = []
-    for time_s in ticks(duration_s):
-        samples.append(_sample(time_s, primary, replica))
-        if max(samples[-1].memory_mb) > verdict.MEMORY_CEILING_MB:
-            break
+    with Bystander(primary.target) as bystander:
+        primary.call("CONFIG", "RESETSTAT")
+        if replica is not None and attaches:
+            replica.call("REPLICAOF", *primary.address)
+        for time_s in ticks(duration_s):
+            samples.append(_sample(time_s, primary, replica))
+            if max(samples[-1].memory_mb) > verdict.MEMORY_CEILING_MB:
+                break
+        waits = bystander.finish()
     load = traffic.load
     buffers_mb = (load.clients + traffic.rate * verdict.LAG_S) * traffic.pipeline_bytes / MB
     figures = traffic_figures(traffic) | verdict.memory_figures(samples, buffers_mb)
+    figures |= verdict.wait_figures(waits, traffic.round_s)
     if expiring := sum("PX" in command for command in load.pipeline):
         figures |= verdict.expiry_figures(samples, traffic.rate * expiring)
     if replica is not None:

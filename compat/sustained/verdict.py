@@ -19,6 +19,7 @@ MB: Final = 1_000_000
 MIN_SAMPLES: Final = 4
 MEMORY_CEILING_MB: Final = 1500
 LAG_S: Final = 0.5
+WAIT_S: Final = 0.5
 _EXPIRED_S: Final = 1.0
 _SYNC_S: Final = 10.0
 _GROWTH_SHARE: Final = 0.2
@@ -68,6 +69,25 @@ class Sample(NamedTuple):
     replica_offset: int = 0
     is_linked: bool = True
     is_promoted: bool = False
+
+
+class Waits(NamedTuple):
+    """The longest waits of a client that takes no part in the load."""
+
+    ping_s: float
+    timeout_late_s: float  # from when a BLPOP should have timed out until its reply
+
+
+def wait_figures(waits: Waits, turn_s: float) -> Figures:
+    """Return a bystander's waits, if the other clients take ``turn_s`` for one turn each.
+
+    A PING may have to wait for that long. A BLPOP may have to wait twice: before it is read, and
+    before its timeout, which must not overtake a write that has arrived earlier.
+    """
+    return {
+        "bystander's longest PING, s": Figure(waits.ping_s, WAIT_S + turn_s),
+        "bystander's BLPOP of 0.1 s, late by, s": Figure(waits.timeout_late_s, WAIT_S + 2 * turn_s),
+    }
 
 
 def _last_quarter(values: Sequence[float]) -> Sequence[float]:

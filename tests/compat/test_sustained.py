@@ -10,17 +10,20 @@ import pytest
 from bench.cpu.load import ErrorReply
 from compat.environments import new_server
 from compat.sustained import __main__ as command_line
+from compat.sustained.bystander import Bystander
 from compat.sustained.load import DEPLOYMENTS, Load, Traffic, draw, writes
 from compat.sustained.run import Side, traffic_figures
 from compat.sustained.verdict import (
     Figure,
     Figures,
     Sample,
+    Waits,
     backlog_s,
     expiry_figures,
     growth,
     memory_figures,
     replica_figures,
+    wait_figures,
 )
 from pyredis import local
 
@@ -142,3 +145,23 @@ def test_clients_take_the_other_sides_pace_and_report_failures() -> None:
             server.kill()
             local.wait_until(lambda: traffic.given_up)
             assert traffic_figures(traffic)["clients that gave up"].is_excessive
+
+
+@pytest.mark.parametrize(
+    ("waits", "excessive"),
+    [(Waits(1.5, 2.5), []), (Waits(1.51, 2.5), ["PING"]), (Waits(1.5, 2.51), ["BLPOP"])],
+)
+def test_a_ping_may_wait_for_one_turn_and_a_timeout_for_two(
+    waits: Waits, excessive: list[str]
+) -> None:
+    names = [name for name, each in wait_figures(waits, turn_s=1).items() if each.is_excessive]
+    assert [word for word in ("PING", "BLPOP") if word in " ".join(names)] == excessive
+
+
+@pytest.mark.slow
+def test_a_bystander_notices_a_server_that_does_not_answer() -> None:
+    with new_server(local.PYREDIS) as server, Bystander(server.target) as bystander:
+        with server.connect() as client:
+            client.pipeline([("CLIENT", "PAUSE", 2000, "ALL"), ("PING",)])
+        waits = bystander.finish()
+    assert min(waits) > 0.5
