@@ -1,0 +1,49 @@
+"""Gives the replicas whose sockets have taken only a part of their output a share of the batch.
+
+Clients can write faster than a replica reads. Its output would then grow until it exceeds the
+limit, and the full synchronization that follows would fail in the same way. So the server waits
+for the replica's socket, for one share (``engine/budget.py``), which slows the clients down.
+
+Waiting helps only if the clients add to that output. So the server does not wait in a batch without
+writes, nor for a snapshot. Nor does it wait for a replica that has stopped reading.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from pyredis.base.system.sockets import select_ready
+
+if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
+    from pyredis.server.net.connection import Connection
+
+
+class SlowReplicas:
+    """The replicas of one server that need more than one write in the current batch.
+
+    Attributes:
+        behind: Those that have got new output in this batch, and have read, but not all of it.
+    """
+
+    def __init__(self, engine: Engine, send: Callable[[Connection], None]) -> None:
+        """``send`` writes more of a connection's output, once its socket is writable."""
+        self._engine = engine
+        self._send = send
+        self.behind: list[Connection] = []
+
+    def send_more(self) -> None:
+        """Write to the replicas that are behind for one share, or until nothing is left to send."""
+        engine = self._engine
+        replicas, self.behind = self.behind, []
+        end_ns = engine.budget.take_share_ns() + engine.clock_ns()
+        while (left_ns := end_ns - engine.clock_ns()) > 0:
+            by_fd = {each.fd: each for each in replicas if each.has_output}
+            # Only the session of a snapshot has ``refill``, which fetches the next piece.
+            has_stream = any(each.session.refill is None for each in by_fd.values())
+            _, writable = select_ready((), by_fd, timeout_s=left_ns / 1e9 if has_stream else 0)
+            if not writable:
+                break
+            for fd in writable:
+                engine.jobs.run_for_client(by_fd[fd].session, self._send, by_fd[fd])
