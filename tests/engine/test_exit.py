@@ -178,7 +178,7 @@ def test_clients_never_see_an_empty_dataset_when_loading_fails() -> None:
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
     connection = Connection(ours, engine.connect(Address("a", "b")))
-    connection.session.wire = connection
+    connection.session.connection = connection
     shell.connections[connection.fd] = connection
     shell._poller.add(connection.fd)
 

@@ -29,7 +29,9 @@ def test_a_snapshot_continues_whenever_its_socket_has_room_again(diskless: str) 
         rig.node.child.connect(ManualChildren(auto=True))
         EngineClient(rig.node, rig.clock)("SET", "large", value)
         replica = rig.connect()
-        replica.session.wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES)
+        replica.session.connection.sock.setsockopt(
+            socket.SOL_SOCKET, socket.SO_SNDBUF, SEND_BUFFER_BYTES
+        )
         replica("REPLCONF capa eof")
         replica.send("PSYNC ? -1")
         received = replica.receive()

@@ -19,8 +19,7 @@ import trustme
 
 from pyredis import local
 from pyredis.base.interfaces.machine import Address
-from pyredis.server.net.connection import Connection
-from pyredis.server.net.server import enable_nagle
+from pyredis.server.net.connection import Connection, enable_nagle
 from tests.replication.servers import HOST, Load, Server, Servers, wait_until
 from tests.support import free_port, new_node
 
@@ -451,7 +450,7 @@ def test_output_to_a_replica_is_coalesced() -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         engine = new_node()[0].engine
         session = engine.connect(Address(f"{HOST}:1", f"{HOST}:2"))
-        session.wire = Connection(sock, session)
+        session.connection = Connection(sock, session)
         enable_nagle(session)
         assert not sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)
         sock.close()

@@ -71,7 +71,7 @@ class Client:
     def __init__(self, member: Member) -> None:
         self.member = member
         self.session = member.engine.connect(Address("127.0.0.1:50000", "127.0.0.1:6379"))
-        self.session.wire = self
+        self.session.connection = self
         self.received = b""
 
     def __call__(self, *args: Any) -> Any:
@@ -208,7 +208,7 @@ class Member:
     def flush(self, session: Session) -> None:
         data = b"".join(session.out)
         session.out.clear()
-        wire = session.wire
+        wire = session.connection
         if isinstance(wire, Wire):
             wire.down.append(data)
             wire.sent_down += data
@@ -219,7 +219,7 @@ class Member:
                 self.engine.refill(session)
 
     def dismiss(self, session: Session) -> None:
-        wire = session.wire
+        wire = session.connection
         if session.closing == "reply" and isinstance(wire, Wire) and (wire.down or session.out):
             wire.held = False
             self.engine.to_close.append(session)
@@ -321,7 +321,7 @@ class Group:
         self._next_port += 1
         server.engine.begin_batch()
         session = server.engine.connect(address)
-        wire = session.wire = Wire(member, action.link, server, session)
+        wire = session.connection = Wire(member, action.link, server, session)
         wire.room = self.room
         self.wires.append(wire)
         ends = Address(session.address.local, session.address.peer, 3)
@@ -356,7 +356,7 @@ class Group:
                 self._up(wire)
         if closed_by is not wire.server and wire.server.up:
             wire.server.batch(lambda: wire.server.engine.disconnect(wire.session))
-        wire.session.wire = None
+        wire.session.connection = None
 
     def _cut_off(self, queue: deque[bytes], most: int | None = None) -> bytes:
         data = b"".join(queue)

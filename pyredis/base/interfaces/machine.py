@@ -54,6 +54,16 @@ class Address:
     loopback: bool = True
 
 
+class ShellConnection:
+    """The base class of the object with which a shell carries a session's bytes.
+
+    The engine only stores it. Each shell has its own kind: a socket, a simulated endpoint, or a
+    pair of buffers in a test's process.
+    """
+
+    __slots__ = ()
+
+
 class Connected(NamedTuple):
     """Event: a ``Connect`` has succeeded and the link is open."""
 

@@ -13,7 +13,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Protocol
 
-from pyredis.base.interfaces.machine import Address
+from pyredis.base.interfaces.machine import Address, ShellConnection
 from pyredis.base.sizes import instance_size
 from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
 from pyredis.protocol.requests import RequestReader
@@ -123,6 +123,7 @@ class Session:
         "calls",
         "channels",
         "closing",
+        "connection",
         "created_ms",
         "db",
         "dirty_exec",
@@ -175,7 +176,6 @@ class Session:
         "user",
         "wanted_bytes",
         "watching",
-        "wire",
         "write_offset",
     )
 
@@ -235,7 +235,7 @@ class Session:
         self.last_command: Entry | None = None
         self.wanted_bytes = 0  # bytes still missing from the argument being read
         self.query_peak_bytes = 0
-        self.wire: Any = None  # the event loop's connection object
+        self.connection: ShellConnection | None = None  # None once the shell has closed it
         self.replica: ReplicaState | None = None  # its state, if it is a replica of this server
         self.from_primary = False  # it carries the primary's replication stream
         self.refill: Callable[[], None] | None = None  # appends to ``out`` when all is sent

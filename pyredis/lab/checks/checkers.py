@@ -181,7 +181,8 @@ class Checkers(CommonCheckers):
         One that has stopped replicating may still wait for its disk before it closes the link.
         """
         sessions = node.parts.replication.primary.replicas
-        peers = [each.wire.peer for each in sessions if isinstance(each.wire, Endpoint)]
+        connections = [each.connection for each in sessions]
+        peers = [each.peer for each in connections if isinstance(each, Endpoint)]
         return {peer.host.name for peer in peers if not peer.open or self._has_left(peer.host.name)}
 
     def _has_left(self, name: str) -> bool:

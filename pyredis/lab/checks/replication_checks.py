@@ -173,9 +173,9 @@ class FullSyncCheck:
             return
         self._granted[node.name] = primary.full_syncs
         for session, downstream in primary.replicas.items():
-            if type(session.wire) is not Endpoint or not session.wire.peer.open:
+            if type(session.connection) is not Endpoint or not session.connection.peer.open:
                 continue  # the replica has closed this connection since then
-            replica = self._nodes.get(session.wire.peer.host.name)
+            replica = self._nodes.get(session.connection.peer.host.name)
             if downstream.phase not in (Phase.WAIT_START, Phase.WAIT_END) or replica is None:
                 continue
             sync_id = _SyncId(node.name, node.incarnation, session.id)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.held_output import HeldOutput
 from pyredis.lab.run.safeguards import Safeguard
+from pyredis.lab.world.network import Endpoint
 from pyredis.protocol.client.replies import ReplyReader
 from pyredis.raft.actions import Refusal
 from pyredis.raft.extensions.forks import ForkGuard
@@ -152,9 +153,9 @@ def _refuse_held(output: HeldOutput) -> None:
             session.held_bytes = 0
             reader = ReplyReader()
             reader.receive(b"".join(pieces))
-            if hasattr(session.wire, "send"):
+            if isinstance(session.connection, Endpoint):
                 for _ in reader.replies():
-                    session.wire.send(b"-READONLY This member is no longer the leader\r\n")
+                    session.connection.send(b"-READONLY This member is no longer the leader\r\n")
     output._batches.clear()
     output.size_bytes = 0
 

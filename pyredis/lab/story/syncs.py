@@ -126,8 +126,8 @@ class SyncRecorder:
         history = node.parts.replication.history
         refusal = type(history).why_no_partial_resync(history, *args, **kwargs)
         session = node.engine.running
-        wire = None if session is None else session.wire
-        if isinstance(wire, Endpoint) and (request := self._requests.get(wire.name)):
+        endpoint = None if session is None else session.connection
+        if isinstance(endpoint, Endpoint) and (request := self._requests.get(endpoint.name)):
             request.reason = _describe_refusal(refusal, request, node) if refusal else ""
         return refusal
 

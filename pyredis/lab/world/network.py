@@ -36,6 +36,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from pyredis.base.interfaces.machine import ShellConnection
 from pyredis.lab.world.bottleneck import Bottleneck
 from pyredis.lab.world.dns import SimResolver, canonical, initial_address
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
@@ -186,7 +187,7 @@ class Route:
         return delay_us + self.lag_us
 
 
-class Endpoint:
+class Endpoint(ShellConnection):
     """One endpoint of a simulated TCP connection."""
 
     __slots__ = (

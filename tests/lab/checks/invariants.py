@@ -35,8 +35,8 @@ def attach(
     phase: Phase | None = None,
 ) -> Stub:
     """Give a primary a connection from the replica ``name``, and return its session."""
-    wire = Endpoint.__new__(Endpoint)
-    wire.peer = Stub(open=is_open, host=run.network.host(name))
-    session = Stub(id=len(primary.primary.replicas), wire=wire)
+    endpoint = Endpoint.__new__(Endpoint)
+    endpoint.peer = Stub(open=is_open, host=run.network.host(name))
+    session = Stub(id=len(primary.primary.replicas), connection=endpoint)
     primary.primary.replicas[session] = Stub(phase=phase)
     return session

@@ -76,7 +76,7 @@ def reply_to_wait(
     run.a.hold(2, 3)
     run.b.hold(2, 3)
     run.c.hold(*c_has)
-    attach(run, run.a, "b").wire = Stub()  # an operator's connection
+    attach(run, run.a, "b").connection = Stub()  # an operator's connection
     attach(run, run.a, "c", is_open=is_open)
     run.checkers.on_wait(run.w, "a", 3, count)
     return run.result("wait")

@@ -28,7 +28,7 @@ def grant_full_sync(
     run: StubRun, replica: str = "b", *, is_open: bool = True, phase: Phase = Phase.WAIT_START
 ) -> str:
     """Let a grant a full sync, and return the result of the check."""
-    attach(run, run.a, "c").wire = Stub()  # an operator's connection
+    attach(run, run.a, "c").connection = Stub()  # an operator's connection
     attach(run, run.a, replica, is_open=is_open, phase=phase)
     run.a.on_stream_change(run.a)
     return run.result("full-sync")

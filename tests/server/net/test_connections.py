@@ -26,7 +26,7 @@ needs_full_socket = pytest.mark.unix("Windows accepts a large write as a whole")
 def arrive(client: Client, *commands: str) -> None:
     """Send commands, and wait until the server could read them. The event loop does not run."""
     client.send(*commands)
-    readable, _, _ = select.select([client.session.wire.sock], [], [], PATIENCE_S)
+    readable, _, _ = select.select([client.session.connection.sock], [], [], PATIENCE_S)
     assert readable
 
 
@@ -42,7 +42,7 @@ def is_connected(client: Client) -> bool:
 def slow_reader(rig: Rig) -> Client:
     """Return a client whose socket cannot take the whole value of the key large."""
     client = rig.connect()
-    client.session.wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 17)
+    client.session.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 17)
     client.sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
     assert client(f"SETRANGE large {LARGE_BYTES - 1} x") == LARGE_BYTES
     return client
@@ -224,7 +224,9 @@ def test_output_that_cannot_be_sent_does_not_end_the_idle_time(start: Start) -> 
     stalled("CLIENT TRACKING on BCAST")
     stalled.send(*["GET large"] * 4)
     rig.until(lambda: stalled.session.unsent_bytes)
-    stalled.session.wire.flush = lambda writable=False: 0  # the kernel may enlarge its buffers
+    stalled.session.connection.flush = lambda writable=False: (
+        0
+    )  # the kernel may enlarge its buffers
     for _ in range(5):
         assert is_connected(stalled)
         writer("INCR n")

@@ -66,7 +66,7 @@ def test_input_that_has_arrived_is_served_before_an_overdue_timeout(
     consumer.send("BLPOP k 0.25")
     rig.until(lambda: consumer.session.blocked)
     producer.send("RPUSH k v")
-    assert select.select([producer.session.wire.sock], [], [], PATIENCE_S)[0]
+    assert select.select([producer.session.connection.sock], [], [], PATIENCE_S)[0]
     rig.wait(1000, 1000)
     assert consumer.receive() == b"*2\r\n$1\r\nk\r\n$1\r\nv\r\n"
 
@@ -141,7 +141,7 @@ def test_a_tcp_client_has_its_addresses_and_socket_options(
 ) -> None:
     rig = start(tcp_keepalive=keepalive, repl_disable_tcp_nodelay=nagle)
     client = rig.connect()
-    sock = client.session.wire.sock
+    sock = client.session.connection.sock
     ends = (client.sock.getsockname()[1], rig.config.port, sock.fileno())
     assert b" addr=127.0.0.1:%d laddr=127.0.0.1:%d fd=%d " % ends in client("CLIENT INFO")
     assert bool(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)) == bool(keepalive)
@@ -185,7 +185,7 @@ def test_shutdown_sends_earlier_replies_and_releases_everything(
 def test_output_for_a_slow_reader_is_accounted_until_it_is_sent(start: Callable[..., Rig]) -> None:
     rig = start()
     slow, other = rig.connect(), rig.connect()
-    slow.session.wire.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 16)
+    slow.session.connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 1 << 16)
     assert slow("SETRANGE k 2999999 x") == 3_000_000
     rig.node.reset_stats()
     slow.send("GET k")

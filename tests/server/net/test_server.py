@@ -382,7 +382,7 @@ def test_protected_mode_rejects_remote_clients(monkeypatch: pytest.MonkeyPatch) 
     loop = asyncio.SelectorEventLoop()
     server = net.Server(node, engine.config, loop, lambda level, text: None)
     remote = Address("192.0.2.7:5000", "192.0.2.1:6379", loopback=False)
-    monkeypatch.setattr(net, "_address", lambda *ignored: remote)
+    monkeypatch.setattr(net, "address_of", lambda *ignored: remote)
     for password, beginning in (("", b"-DENIED Redis is running in protected mode"), ("pw", b"")):
         engine.config.set([("requirepass", password)])
         ours, theirs = socket.socketpair()
@@ -453,7 +453,7 @@ def test_no_reply_is_sent_before_the_aof_is_written() -> None:
     ours, theirs = socket.socketpair()
     ours.setblocking(False)
     connection = Connection(ours, sim.client.session)
-    sim.client.session.wire = connection
+    sim.client.session.connection = connection
     server.connections[connection.fd] = connection
     server._poller.add(connection.fd)
     connection.unsent.append(b"an earlier reply")
