@@ -121,7 +121,7 @@ def test_asking_applies_to_a_write_that_waited_for_eviction() -> None:
     client = EngineClient(node, clock)
     client("CONFIG", "SET", "maxmemory", "1gb")
     client("ASKING")
-    node.evictor._record(Outcome.UNFINISHED, is_behind=True)
+    node.evictor._record(Outcome.UNFINISHED, is_measuring=True)
     client.send("INCR", "a")
     assert client.session.postponed
     client.tick()

@@ -4,7 +4,7 @@ A comparison of replies with Redis cannot see these, and a test with one command
 see a check that is deferred to the end of the batch. The promises, and where they are made:
 
  1. ``used_memory`` exceeds ``maxmemory`` by at most one command's growth (eviction.py), for every
-    type and policy, in any database, and also if eviction is slow or the limit is new.
+    type and policy, in any database, and also if the limit is new, unless a cycle runs out of time.
  2. A transaction, a script and the retry of a blocked command each count as one command.
  3. Resident memory follows.
  4. Subscriptions and functions count, and are refused (docs/features.md).
@@ -20,10 +20,9 @@ see a check that is deferred to the end of the batch. The promises, and where th
 from __future__ import annotations
 
 import random
-import socket
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import closing
+from itertools import pairwise
 from typing import Any, Final
 
 import pytest
@@ -200,67 +199,79 @@ def test_maxmemory_holds_among_clients_that_one_command_unblocks() -> None:
     assert readers[-1].take().startswith(b"-OOM")
 
 
-@pytest.mark.parametrize("is_lazy", ["no", pytest.param("yes", marks=pytest.mark.slow)])
-def test_writes_wait_for_slow_eviction_and_reads_do_not(
-    monkeypatch: pytest.MonkeyPatch, is_lazy: str
-) -> None:
-    monkeypatch.setattr("tests.support.ManualClock", lambda: TickingClock(300))
-    client = new_client(maxmemory_policy="allkeys-lru", lazyfree_lazy_eviction=is_lazy)
-    client("MSET", *(word for number in range(2000) for word in (f"old{number}", "x")))
-    writers, peak = crowd(client), Peak(client)
-    client("EVAL", "return", 0)  # starts the interpreter
-    allowed_bytes = leave_room(client, 1000)
-    alone = new_client()
-    requests: list[Request] = [
-        ("SETRANGE", "{k}", 49_999, "x"),
-        ("EVAL", "for n = 1, 500 do redis.call('rpush', KEYS[1], n) end return 50000", 1, "{k}"),
-    ]
-    alone(*requests[0])  # the larger one
-    work = [(each, [named(requests[at % 2], f"k{at}")]) for at, each in enumerate(writers)]
-    batch([*work, (client, [("PING",)])], peak)
-    assert client.replies() == [b"PONG"]
-    assert not writers[1].session.out
-    while not writers[-1].session.out:
-        assert client.engine.deadline_ms() == client.engine.monotonic_ms
-        client.tick()
-        peak()
-        assert client.engine.lazyfree.pending < 5
-    assert [each.replies() for each in writers] == [[50_000]] * CLIENTS
-    assert peak.size_bytes <= allowed_bytes + data_bytes(alone)
-
-
-def test_a_woken_client_keeps_its_turn_while_eviction_is_behind(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("tests.support.ManualClock", lambda: TickingClock(300))
+@pytest.fixture
+def slow_cache(monkeypatch: pytest.MonkeyPatch) -> EngineClient:
+    """A full cache of 3,000 small keys. A cycle has time for about 160, and Redis' limit for 16."""
+    monkeypatch.setattr("tests.support.ManualClock", lambda: TickingClock(0))
     client = new_client(maxmemory_policy="allkeys-lru")
-    client("MSET", *(word for number in range(2000) for word in (f"old{number}", "x")))
-    first, second = client.another(), client.another()
+    client("MSET", *(word for number in range(3000) for word in (f"old{number}", "x")))
+    client("EVAL", "return", 0)  # starts the interpreter
+    leave_room(client, 0)
+    client.clock.step_us = 30
+    return client
+
+
+def excess_bytes(client: EngineClient) -> int:
+    return client.node.memory.excess_bytes(client.engine.config.maxmemory)
+
+
+def test_no_write_waits_until_room_has_been_made_for_a_large_one(slow_cache: EngineClient) -> None:
+    other, evictor = slow_cache.another(), slow_cache.node.evictor
+    slow_cache("SETRANGE", "large", 300_000, "x")
+    evicted = [evictor.evicted_keys]
+    batch(
+        [(slow_cache, [("INCR", "a")]), (other, [("INCR", "b")])],
+        lambda: evicted.append(evictor.evicted_keys),
+    )
+    assert (slow_cache.replies(), other.replies()) == ([1], [1])
+    assert [later - earlier for earlier, later in pairwise(evicted)] == [16, 16]
+    assert evictor.evicted_keys > evicted[-1] + 100, "the cycle that ends a batch is long"
+    assert excess_bytes(slow_cache) > 0
+    while slow_cache.engine.deadline_ms() is not None:
+        slow_cache.tick()
+    assert excess_bytes(slow_cache) <= 0
+
+
+def test_each_write_makes_room_for_itself(slow_cache: EngineClient) -> None:
+    excesses: list[int] = []
+    work = [(each, [("SETRANGE", at, 15_000, "x")]) for at, each in enumerate(crowd(slow_cache))]
+    batch(work, lambda: excesses.append(excess_bytes(slow_cache)))
+    assert max(excesses) <= 0
+
+
+def test_queued_writes_continue_an_unfinished_eviction(slow_cache: EngineClient) -> None:
+    evictor = slow_cache.node.evictor
+    slow_cache("SETRANGE", "large", 300_000, "x")
+    evicted = [evictor.evicted_keys]
+    pipelines = [[("MULTI",), ("GET", "k")], [("SET", "k", "v")] * 3]
+    batch([(slow_cache, each) for each in pipelines], lambda: evicted.append(evictor.evicted_keys))
+    before, after_read, after_writes = evicted
+    assert after_read == before
+    assert after_writes >= after_read + 3 * 16
+
+
+def test_lazy_freeing_does_not_hold_up_the_limit(slow_cache: EngineClient) -> None:
+    slow_cache("CONFIG", "SET", "maxmemory", "1gb", "maxmemory-policy", "noeviction")
+    slow_cache("RPUSH", "list", *range(20_000))
+    slow_cache.clock.step_us = 1000
+    limit = ("CONFIG", "SET", "maxmemory", 1000)
+    batch([(slow_cache, [("UNLINK", "list"), limit, ("SET", "k", "v")])])
+    assert slow_cache.replies()[-1].startswith(b"OOM")
+    assert slow_cache.engine.lazyfree.pending
+
+
+def test_a_woken_client_keeps_its_turn_while_the_dataset_is_measured(
+    slow_cache: EngineClient,
+) -> None:
+    first, second = slow_cache.another(), slow_cache.another()
+    slow_cache("CONFIG", "SET", "maxmemory", 0)
+    slow_cache("RPUSH", "new", "job")
     first.send("BLMOVE", "jobs", "taken", "LEFT", "LEFT", 0)
     second.send("BLPOP", "jobs", 0)
-    leave_room(client, 1000)
-    client("RPUSH", "jobs", "x" * 50_000)
-    assert (first.replies(), second.replies()) == ([b"x" * 50_000], [])
-    assert client.node.evictor.is_behind
-
-
-@pytest.mark.slow
-def test_a_client_that_waits_for_eviction_is_not_read() -> None:
-    """Its pipeline would displace all keys, and the end of its input would discard the rest."""
-    node = PyredisProcess("--maxmemory", "1gb", "--maxmemory-policy", "allkeys-lru")
-    try:
-        with closing(node.client()) as client, closing(node.client()) as writer:
-            client("DEBUG", "POPULATE", 50_000)
-            client("CONFIG", "SET", "maxmemory", parse_info(client("INFO"))["used_memory"])
-            writer("SET", "k", "x" * 10_000)
-            writer.send("SETRANGE", "large", 2_000_000, "x")
-            for _ in range(1500):
-                writer.send("SET", "k", "x" * 10_000)
-            writer.socket.shutdown(socket.SHUT_WR)
-            assert [writer.read() for _ in range(1501)] == [2_000_001, *[b"OK"] * 1500]
-            assert client("DBSIZE") > 25_000
-    finally:
-        node.close()
+    slow_cache.clock.step_us = 10_000
+    batch([(slow_cache, [("CONFIG", "SET", "maxmemory", "1gb"), ("RENAME", "new", "jobs")])])
+    assert (first.replies(), second.replies()) == ([b"job"], [])
+    assert slow_cache.node.evictor.is_measuring
 
 
 @pytest.mark.parametrize("setup", ["new limit", "end of a pause", "reload"])
