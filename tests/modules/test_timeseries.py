@@ -246,6 +246,33 @@ def test_options_after_the_labels_apply(client: EngineClient) -> None:
     assert (info(client, "n")[b"ignoreMaxTimeDiff"], client("TS.GET", "n")) == (3, [1, b"3"])
 
 
+def madd(client: EngineClient, key: str, times: range, value: int) -> None:
+    words = [word for time_ms in times for word in (key, time_ms, value)]
+    assert client("TS.MADD", *words) == list(times)
+
+
+WEEK = range(0, 7 * 86_400_000, 60_000)
+
+
+def test_a_week_of_minutes_is_added_newest_first(client: EngineClient) -> None:
+    run(client, "TS.CREATE k")
+    madd(client, "k", WEEK[::-1], 1)
+    assert client("TS.RANGE", "k", "-", "+") == [[time_ms, b"1"] for time_ms in WEEK]
+
+
+def test_a_week_of_minutes_is_added_a_second_time(client: EngineClient) -> None:
+    run(client, "TS.CREATE k DUPLICATE_POLICY SUM")
+    for value in 1, 2:
+        madd(client, "k", WEEK, value)
+    assert client("TS.RANGE", "k", "-", "+") == [[time_ms, b"3"] for time_ms in WEEK]
+
+
+def test_late_samples_change_500_buckets_of_a_rule(client: EngineClient) -> None:
+    madd(client, "s", range(11, 5011, 10), 1)
+    madd(client, "s", range(2, 5000, 10), 2)
+    assert client("TS.RANGE", "d", "-", "+") == [[start, b"3"] for start in range(0, 5000, 10)]
+
+
 @pytest.mark.parametrize(
     ("request_text", "text"),
     [
@@ -255,7 +282,6 @@ def test_options_after_the_labels_apply(client: EngineClient) -> None:
         ("TS.RANGE s - + AGGREGATION " + "avg," * 16 + "avg 1", "16 aggregators"),
         ("TS.RANGE s - + ALIGN - AGGREGATION avg 1", "explicit start"),
         ("TS.RANGE s - + COUNT", "Couldn't parse COUNT"),
-        ("TS.CREATE n LABELS" + " a b" * 257, "256 labels"),
         ("TS.CREATE n LABELS a b,c", "LABELS"),
         ("TS.QUERYINDEX" + " a=b" * 257, "256 expressions"),
         ("TS.QUERYINDEX a!=b", "at least one matcher"),

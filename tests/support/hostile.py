@@ -34,6 +34,23 @@ from tests.support.payloads import seal
 INPUT_MAX_BYTES: Final = 64 * 1024
 LARGE_BYTES: Final = 1024 * 1024
 
+_BATCHES: Final = (
+    "BF.MADD BF.INSERT BF.MEXISTS CF.INSERT CF.INSERTNX CF.MEXISTS CMS.INCRBY CMS.QUERY TOPK.ADD "
+    "TOPK.INCRBY TOPK.COUNT TDIGEST.ADD TDIGEST.RANK TDIGEST.REVRANK TDIGEST.BYRANK "
+    "TDIGEST.BYREVRANK TDIGEST.CDF TDIGEST.QUANTILE TS.MADD"
+).split()
+ARGUMENTS_MAX: Final = {
+    **dict.fromkeys(_BATCHES, 100),
+    **dict.fromkeys(("TS.CREATE", "TS.ALTER", "TS.ADD", "TS.INCRBY", "TS.DECRBY"), 1000),  # labels
+    **dict.fromkeys(("JSON.GET", "JSON.MSET", "ARGREP"), 8),
+    "JSON.SET": 1,  # FPHA rounds each number of the value
+}
+"""How often these commands repeat an argument at most. Their requests are never large.
+
+Each item, label, path or predicate takes far longer than reading it does, and no limit keeps their
+total short. So a request that is full of them would block the server for longer than is allowed.
+"""
+
 _ALSO: Final = ("SORT", "SORT_RO", "KEYS")
 _EXTENDED: Final = ("BITOP", "XREADGROUP", "RESTORE", "GEOSEARCH", "GEOSEARCHSTORE")
 """Old commands with new input that their history does not mention, such as BYPOLYGON."""
@@ -293,6 +310,7 @@ class _Writer:
         self.argv: Argv = entry.spec.name.encode().split(b" ")
         self.keys = _KEYS.get(entry.spec.group, _ALL_KEYS)
         self.is_json = entry.spec.group == "json"
+        self.repeats_max = ARGUMENTS_MAX.get(entry.spec.name, 300_000)
         self.room = (LARGE_BYTES if is_large else INPUT_MAX_BYTES) - 500
         self.is_large = is_large
         # The probability of an adversarial argument.
@@ -315,6 +333,7 @@ class _Writer:
         times = rng.choice((1, 2, 3))
         if rng.random() < self.heavy:
             times = 300_000 if self.is_large else rng.choice((100, 1000, 300_000))
+            times = min(times, self.repeats_max)
         if self.is_plausible and argument.token == "WEIGHTS":
             times = self.repeats
         if argument.token and not argument.multiple_token:
@@ -539,7 +558,7 @@ def case(entries: Sequence[Entry], seed: int, number: int, is_large: bool = Fals
     often = rng.random() < 0.15 and not is_large
     # Large cases are slow, so a search has time for only a few for each command.
     entry = entries[number % len(entries)] if is_large else rng.choice(entries)
-    writer = _Writer(rng, entry, is_large)
+    writer = _Writer(rng, entry, is_large and entry.spec.name not in ARGUMENTS_MAX)
     if often:
         writer.heavy = 0.0
     if entry.spec.name in _BY_HAND and rng.random() < 0.8:

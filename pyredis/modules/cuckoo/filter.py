@@ -24,7 +24,6 @@ COUNT_MAX: Final = 1 << 62
 """The counters stop here. Only a forged filter gets so far, but it must stay loadable."""
 
 _HEADER: Final = struct.Struct("<QQQQHHH")
-_PROBES_MAX: Final = 30_000  # the searches of a table in one compaction
 _SPARSE_TABLE_MAX: Final = 4 << 20
 _EMPTY: Final = 0
 _EMPTY_BLOCK: Final = bytes(4096)
@@ -150,18 +149,14 @@ class CuckooFilter(Filter):
     def compact(self, *, is_thorough: bool) -> None:
         """Move fingerprints to older tables, and drop the newest table as long as it empties.
 
-        Unless ``is_thorough``, stop after a table that does not. The work is bounded.
+        Unless ``is_thorough``, stop after a table that does not.
         """
         self.deleted = 0
-        probes = 0
         for number in range(len(self.tables) - 1, 0, -1):
             table = self.tables[number]
             older = self.tables[:number]
             is_empty = True
             for at in _occupied(table):
-                probes += number
-                if probes > max(_PROBES_MAX, number):
-                    return
                 if self._replace(older, at // self.bucket_size, table[at], _EMPTY, table[at]):
                     table[at] = _EMPTY
                 else:

@@ -12,7 +12,10 @@ from typing import Final, NamedTuple
 
 from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.observers import set_value_index, value_index_of
-from pyredis.modules.timeseries.series import LABELS_MAX, Series, tsdb_error
+from pyredis.modules.timeseries.series import Series, tsdb_error
+
+LABELS_MAX: Final = 256
+"""The most labels that a query may test or report. Each one costs work for every series."""
 
 _ABSENT: Final = b""  # no label has this value
 

@@ -16,7 +16,6 @@ from pyredis.modules.timeseries.aggregation import AGGREGATORS
 from pyredis.modules.timeseries.samples import TIME_MAX
 from pyredis.modules.timeseries.series import (
     CHUNK_SIZES,
-    LABELS_MAX,
     POLICIES,
     Series,
     is_label,
@@ -121,8 +120,6 @@ def policy(word: bytes) -> bytes:
 
 
 def _labels(words: Sequence[bytes]) -> dict[bytes, bytes]:
-    if len(words) > 2 * LABELS_MAX:
-        raise tsdb_error(f"a series cannot have more than {LABELS_MAX} labels")
     if len(words) % 2 or not all(map(is_label, words[::2], words[1::2])):
         raise tsdb_error("Couldn't parse LABELS")
     return dict(zip(words[::2], words[1::2], strict=True))

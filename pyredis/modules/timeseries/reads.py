@@ -11,12 +11,12 @@ from pyredis.modules.family import FamilyCommands, info_reply
 from pyredis.modules.timeseries import options as parse
 from pyredis.modules.timeseries.aggregation import REDUCERS, Row
 from pyredis.modules.timeseries.compaction import preview
-from pyredis.modules.timeseries.labels import find, parse_filter
+from pyredis.modules.timeseries.labels import LABELS_MAX, find, parse_filter
 from pyredis.modules.timeseries.options import Grammar, Options, split_options
 from pyredis.modules.timeseries.query import RANGE_OPTIONS, Query
 from pyredis.modules.timeseries.record import SeriesType
 from pyredis.modules.timeseries.samples import SAMPLE_BYTES, Sample, Samples
-from pyredis.modules.timeseries.series import LABELS_MAX, Series, tsdb_error
+from pyredis.modules.timeseries.series import Series, tsdb_error
 from pyredis.modules.timeseries.writes import existing
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import Error, Reply, SetReply, Simple

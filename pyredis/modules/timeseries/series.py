@@ -18,7 +18,6 @@ from pyredis.modules.timeseries.rules import Rule
 from pyredis.modules.timeseries.samples import Run, Samples
 from pyredis.protocol.resp import Error
 
-LABELS_MAX: Final = 256
 RULES_MAX: Final = 32
 CHUNK_SIZES: Final = range(48, (1 << 20) + 1, 8)
 
