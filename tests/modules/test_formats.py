@@ -253,16 +253,6 @@ def test_a_document_in_cbor(client: EngineClient, data: str, text: str | None) -
     assert client("JSON.GET", "k") == (text and text.encode())
 
 
-def test_a_loaded_document_may_exceed_the_limit(
-    client: EngineClient, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for module in "text", "editing":
-        monkeypatch.setattr(f"pyredis.modules.json.{module}.SIZE_MAX", 200)
-    assert client("RESTORE", "k", 0, dump_of("ReJSON-RL", 3, [b"[1,2,3,4,5,6]"])) == b"OK"
-    assert "memory" in str(client("JSON.ARRAPPEND", "k", "$", 7))
-    assert run(client, "JSON.SET k $[0] 0; JSON.GET k") == b"[0,2,3,4,5,6]"
-
-
 @pytest.mark.parametrize(
     ("name", "version"),
     [("ReJSON-RL", 0), ("ReJSON-RL", 2), ("ReJSON-RL", 5), ("MBbloom--", 0), ("TSDB-TYPE", 10)],

@@ -10,7 +10,7 @@ from unittest import mock
 import pytest
 
 import pyredis.modules.json
-from pyredis.modules.json import budget, editing, text
+from pyredis.modules.json import budget, text
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, ReplyError
 from tests.support.simlog import again
@@ -155,25 +155,11 @@ def test_an_error_changes_nothing(doc: EngineClient, line: str, problem: str) ->
     assert (doc("DBSIZE"), doc("MEMORY", "USAGE", "k")) == (1, size)
 
 
-@pytest.mark.parametrize(
-    "line",
-    [
-        "SET k $.x [%s]", "MERGE k $.x [%s]", "ARRAPPEND k $.a %s", 'STRAPPEND k $.a[2].a "%s"',
-        "MSET k $.x [%s]",
-    ],
-)  # fmt: skip
-def test_a_document_cannot_outgrow_the_limit(
-    doc: EngineClient, line: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(editing, "SIZE_MAX", doc("JSON.DEBUG", "MEMORY", "k") + 30)
-    assert_error(doc(*f"JSON.{line % ('1' * 40)}".split()), "64 MB")
-
-
-@pytest.mark.slow
-def test_a_huge_document_is_refused_before_it_is_built(client: EngineClient) -> None:
-    commas = text.SIZE_MAX // text.VALUE_BYTES + 1
-    assert_error(client("JSON.SET", "k", "$", b"[" + b"0," * commas + b"invalid"), "64 MB")
-    assert client("JSON.SET", "k", "$", b'"%b"' % (b"," * commas)) == b"OK"
+def test_a_document_may_take_more_than_64_mb(client: EngineClient) -> None:
+    client("JSON.SET", "k", "$", json.dumps([""] * 8))
+    for at in range(8):
+        assert client("JSON.SET", "k", f"$[{at}]", f'"\U0001f40d{"a" * 2_200_000}"') == b"OK"
+    assert client("JSON.DEBUG", "MEMORY", "k") > 64 << 20
 
 
 @pytest.mark.sample(1)
@@ -189,12 +175,14 @@ def test_a_huge_document_is_refused_before_it_is_built(client: EngineClient) -> 
         "GET k INDENT " + "x" * 60_000,
         "DEL k $..*..*..*..*..*",
         "MGET " + "k " * 20_000 + "$",
+        "ARRAPPEND k $..* " + "1 " * 2000,
     ],
     ids=lambda line: line[:30],
 )
 def test_costly_requests_get_an_error(client: EngineClient, line: str) -> None:
     client("JSON.SET", "k", "$", "[" * 120 + "]" * 120)
     assert_error(client(*f"JSON.{line}".split()), "too much work")
+    assert client("JSON.GET", "k") == b"[" * 120 + b"]" * 120
 
 
 def test_short_values_cannot_be_printed_hundreds_of_times(client: EngineClient) -> None:
@@ -202,50 +190,95 @@ def test_short_values_cannot_be_printed_hundreds_of_times(client: EngineClient) 
     assert_error(client("JSON.MGET", *["k"] * 40, "$"), "too much work")
 
 
+def table(rows: int) -> str:
+    """Return a document with an array of small objects."""
+    content = [
+        {"id": at, "name": f"item {at}", "x": 1, "price": at / 4, "on": True, "tags": ["a"]}
+        for at in range(rows)
+    ]
+    return json.dumps({"rows": content})
+
+
 @pytest.fixture
 def few_steps(client: EngineClient, monkeypatch: pytest.MonkeyPatch) -> EngineClient:
-    """A client whose commands have fewer steps than the document ``k`` has rows."""
-    client("JSON.SET", "k", "$", json.dumps({"rows": [{"n": 1, "a": [], "s": "é"}] * 1200}))
-    monkeypatch.setattr(budget, "STEPS_MAX", 1000)
+    """A client whose commands have only the steps for their documents, as if those were huge."""
+    client("JSON.SET", "k", "$", table(300))
+    client("JSON.SET", "numbers", "$", json.dumps([5] * 300))
+    monkeypatch.setattr(budget, "STEPS_MIN", 0)
     return client
 
 
 @pytest.mark.parametrize(
     "line",
     [
-        "GET k $.rows[?(@.n>5)]", "TYPE k $..x", "MGET k k $", "GET k $.rows[0:] $.rows",
-        "ARRAPPEND k $.rows[:100].a 1", "MSET k $.rows[0].n 2 k $.rows[:100].n 2",
-        "DEL k $.rows[:100]", "SET k $.new [" + "1," * 200 + "1] FPHA FP16",
+        "NUMINCRBY k $.rows[*].x 1", "SET k $.rows[*].x 2", "DEL k $.rows[*].x",
+        'MERGE k $.rows[*] {"y":1,"on":null}', 'STRAPPEND k $.rows[*].name "s"', "CLEAR k $..*",
+        "TOGGLE k $.rows[*].on", "ARRAPPEND k $.rows[*].tags 1", "ARRINSERT k $..tags 0 1",
+        "ARRPOP k $..tags", "ARRTRIM k $..tags 1 1", "DEL k $.rows[?(@.price>9)]",
+        "GET k $..[?(@.id==38)]", "GET k $..price", "GET k $..*", "GET k $.rows[*].x $..id",
+        'GET k $.rows[?(@.name=~"^it.*[0-9]+7.$")]', "GET k INDENT ____ NEWLINE _ $.rows[*]",
+        "GET k $.rows[?(@.x==$.rows[?(@.id==38)].x)]", "MGET k numbers k $..*", "RESP k",
+        "OBJKEYS k $..*", "ARRINDEX k $..* 0", "NUMINCRBY numbers $[*] 1", "SET numbers $..* 1",
+        "DEL numbers $[?(@>1&&@<9)]", "MSET " + "k $.rows[0].tags[0] 1 " * 3000,
+        "MSET new $ [" + "1," * 300 + "1] new $[*] 2",
+        "SET k $.v [" + "1," * 16_000 + "1] FPHA FP64",
+        "GET k " + " ".join(f"$.rows[{at}:{at + 1}].x" for at in range(50)),
     ],
-    ids=lambda line: line[:30],
+    ids=lambda line: line[:40],
 )  # fmt: skip
-def test_a_large_document_adds_no_steps(few_steps: EngineClient, line: str) -> None:
-    before = few_steps("JSON.GET", "k")
-    assert_error(few_steps(*f"JSON.{line}".split()), "too much work")
-    assert few_steps("JSON.GET", "k") == before
+def test_linear_work_is_allowed_at_any_size(few_steps: EngineClient, line: str) -> None:
+    assert not isinstance(few_steps(*f"JSON.{line}".split()), ReplyError)
 
 
 @pytest.mark.parametrize(
     "line",
     [
-        "GET k $.rows", "GET k INDENT x", "RESP k", "ARRINDEX k $.rows 0", "DEBUG MEMORY k",
-        "ARRTRIM k $.rows 0 0", "SET k $.rows 1", "DEL k $.rows[0]", "ARRINSERT k $.rows 0 1",
+        "SET k $.rows[*].x [" + "1," * 300 + "1]",
+        "MSET k $.rows[0].x 2 k $.rows[*].x [" + "1," * 300 + "1]",
+        'STRAPPEND k $..name "' + "s" * 20_000 + '"',
+        "GET k $.rows[?(" + "||".join(["@..y"] * 40) + ")]",
+        "DEL k $.rows[" + ",".join("*" * 400) + "]",
+        "GET k $.rows[?($.rows==$.rows)]",
     ],
-)  # fmt: skip
-def test_reading_a_document_once_takes_no_steps(few_steps: EngineClient, line: str) -> None:
-    assert not isinstance(few_steps(*f"JSON.{line}".split()), ReplyError)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("element", "path"),
-    [("5", "$[?(@>1&&@<9)]"), ('{"n":5}', "$[?(@.n>1&&@.n<9)].n"), ("[5]", "$..[0]")],
+    ids=lambda line: line[:40],
 )
-def test_one_pass_over_a_large_document_is_allowed(
-    client: EngineClient, element: str, path: str
-) -> None:
-    client("JSON.SET", "k", "$", "[{}]".format(",".join([element] * 20_000)))
-    assert json.loads(client("JSON.GET", "k", path)).count(5) == 20_000
+def test_the_product_of_request_and_document_is_refused(few_steps: EngineClient, line: str) -> None:
+    before = few_steps("JSON.GET", "k")
+    assert_error(few_steps(*f"JSON.{line}".split()), "too much work")
+    assert few_steps("JSON.GET", "k") == before
+
+
+def test_a_document_can_be_read_eight_times(few_steps: EngineClient) -> None:
+    assert len(few_steps("JSON.MGET", *["numbers"] * 8, "$")) == 8
+    assert_error(few_steps("JSON.MGET", *["numbers"] * 9, "$"), "too much work")
+
+
+def test_only_a_large_regular_expression_costs_more_than_reading(client: EngineClient) -> None:
+    client("JSON.SET", "k", "$", json.dumps(["a" * 10_000] * 100))
+    assert client("JSON.GET", "k", '$[?(@=~"error.*time(out|d out).*[0-9]+")]') == b"[]"
+    assert_error(client("JSON.GET", "k", '$[?(@=~"(.*a){200}b")]'), "too much work")
+
+
+def test_a_query_can_have_4096_characters(doc: EngineClient) -> None:
+    assert doc("JSON.GET", "k", "$.." + "x" * 4093) == b"[]"
+    assert_error(doc("JSON.GET", "k", "$.." + "x" * 4094), "4096 characters")
+
+
+@pytest.mark.parametrize("rows", [10_000, pytest.param(100_000, marks=pytest.mark.slow)])
+def test_every_row_of_a_large_document_is_updated(client: EngineClient, rows: int) -> None:
+    assert client("JSON.SET", "k", "$", table(rows)) == b"OK"
+    assert json.loads(client("JSON.NUMINCRBY", "k", "$.rows[*].x", 1)) == [2] * rows
+    assert json.loads(client("JSON.GET", "k", "$..[?(@.id==38)].x")) == [2]
+    assert client("JSON.DEL", "k", "$.rows[?(@.id>0)]") == rows - 1
+
+
+def test_what_was_accepted_replays_without_the_fixed_steps(monkeypatch: pytest.MonkeyPatch) -> None:
+    server = SimServer(SimDisk())
+    server("JSON.SET", "k", "$", "[0,0,0]")
+    assert server("JSON.SET", "k", "$[*]", json.dumps([0.1] * 300), "FPHA", "FP16") == b"OK"
+    assert server("JSON.DEL", "k", "$[*][::2]") == 450
+    monkeypatch.setattr(budget, "STEPS_MIN", 0)
+    assert again(server)("JSON.GET", "k") == server("JSON.GET", "k")
 
 
 def test_a_regular_expression_does_not_backtrack(client: EngineClient) -> None:

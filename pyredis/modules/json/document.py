@@ -12,7 +12,6 @@ from pyredis.data.datatypes.registry import register
 from pyredis.modules.family import OpaqueType
 from pyredis.modules.json import cbor
 from pyredis.modules.json.text import (
-    SIZE_MAX,
     VALUE_BYTES,
     Json,
     clone,
@@ -138,17 +137,14 @@ class DocumentType(OpaqueType[Document]):
             raise Unsupported(f"version {version} of the type ReJSON-RL cannot be read")
         try:
             if version == self.version:
-                return Document(*parse(fields.string(), is_limited=False))
+                return Document(*parse(fields.string()))
             root = cbor.decode(fields.string())
             return Document(root, size_of(root))
         except Error as error:
             raise ValueError(f"invalid JSON document: {error.text[4:].decode()}") from None
 
     def commands(self, key: bytes, value: Document) -> Iterator[bytes]:
-        if value.size > SIZE_MAX:  # it was loaded, and JSON.SET would refuse it
-            yield from super().commands(key, value)
-        else:
-            yield encode_command((b"JSON.SET", key, b"$", serialize(value.root)))
+        yield encode_command((b"JSON.SET", key, b"$", serialize(value.root)))
 
     def to_json(self, value: Document, text: Text) -> Any:
         return value.root

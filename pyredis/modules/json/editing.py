@@ -14,19 +14,11 @@ from pyredis.engine.context import Context
 from pyredis.modules.json.budget import Budget
 from pyredis.modules.json.document import Document, Location
 from pyredis.modules.json.paths import Path
-from pyredis.modules.json.text import (
-    DEPTH_MAX,
-    SIZE_MAX,
-    TOO_LARGE,
-    VALUE_BYTES,
-    Parsed,
-    name_size,
-    size_of,
-)
+from pyredis.modules.json.text import DEPTH_MAX, Parsed, size_of
 from pyredis.protocol.resp import Error, Reply
 
 NO_KEY: Final = "ERR could not perform this operation on a key that doesn't exist"
-_STEPS_PER_CHANGE: Final = 8
+_PROPAGATED_BYTES_PER_STEP: Final = 256
 
 
 class Edit:
@@ -71,28 +63,17 @@ class Edit:
         """Drop the targets that are inside other targets."""
         if len(self.targets) > 1:
             chosen = {node.identity for node in self.targets}
-            self.budget.spend(sum(node.depth for node in self.targets) // 4)
             self.targets = [node for node in self.targets if not _is_inside(node, chosen)]
 
-    def check_room(self, added: Parsed, *, replaces: bool = False) -> None:
-        """Raise Error unless a value fits at every target, in its place or in addition to it."""
-        if not self.targets:
-            return
-        size_of(added.value, DEPTH_MAX - max(node.depth for node in self.targets))
-        count = len(self.targets)
-        first = self.targets[0]
-        self.budget.spend((count - 1) * (added.size // VALUE_BYTES))
-        growth = count * added.size
-        if not self.matches:
-            growth += name_size(str(first.key))
-        elif replaces and count == 1 and self.document.size + growth > SIZE_MAX:
-            growth -= size_of(first.value)
-        self.check_growth(growth)
+    def check_room(self, added: Parsed) -> None:
+        """Raise Error if a value is too deep for a target, or too large to copy to all of them."""
+        if self.targets:
+            size_of(added.value, DEPTH_MAX - max(node.depth for node in self.targets))
+            self.pay_for_copies(added.size)
 
-    def check_growth(self, growth: int) -> None:
-        """Raise Error unless the document may grow by this many bytes."""
-        if growth > 0 and self.document.size + growth > SIZE_MAX:  # a loaded one may be larger
-            raise Error(TOO_LARGE)
+    def pay_for_copies(self, size: int) -> None:
+        """Count a copy of this many bytes for each target but the first. Raises Error."""
+        self.budget.spend_bytes(size * max(0, len(self.targets) - 1))
 
     def apply(
         self, name: bytes, arguments: Sequence[bytes], change: Callable[[Location], Any]
@@ -109,13 +90,12 @@ class Edit:
     def ordered_targets(self, arguments: Sequence[bytes]) -> list[Location]:
         """Return the targets in an order in which no change moves a remaining one.
 
-        Raises Error if they are too many to change and to propagate, even without replicas.
+        Raises Error if the commands that propagate them would be too large, even without replicas.
         """
         if len(self.targets) > 1:
             shared = len(self._key) + sum(len(each) + 32 for each in arguments)
-            self.budget.spend(len(self.targets) * (_STEPS_PER_CHANGE + shared / 256))
             for node in self.targets:
-                self.budget.spend(node.depth + _path_length(node) / 256)
+                self.budget.spend((shared + _path_length(node)) / _PROPAGATED_BYTES_PER_STEP)
         return sorted(self.targets, key=_order, reverse=True)
 
     def publish(self, name: bytes, arguments: Sequence[bytes]) -> None:

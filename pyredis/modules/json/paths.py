@@ -42,7 +42,6 @@ class Path(NamedTuple):
         """Return the matches. Raises Error if the path is invalid or exhausts the budget."""
         budget.allow_for(document)
         if self.steps is not None:
-            budget.spend(len(self.steps))
             node = _follow(document, self.steps)
             return [] if node is None else [node]
         try:

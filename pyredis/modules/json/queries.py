@@ -23,9 +23,8 @@ from pyredis.modules.json.paths import NAME, QUOTED
 from pyredis.modules.json.selectors import Scope, Selector, translate
 from pyredis.protocol.resp import Error
 
-_LENGTH_MAX: Final = 4096
+_LENGTH_MAX: Final = 4096  # Unclosed quotes make the time for parsing quadratic.
 _NESTING_MAX: Final = 32
-_STEPS_PER_CHARACTER: Final = 16
 _TOKEN: Final = re.compile(rf"{QUOTED}|\.\.?{NAME}|\.\.?\[|[\[\]()]", re.DOTALL)
 _FILTER_NAME: Final = r"""(\.\.?)([^\s.\[\]*?()'",=!<>&|]++)"""  # an operator ends it, too
 _FILTER_NAMES: Final = re.compile(rf"{QUOTED}|(?<=[@$\]*])(?:{_FILTER_NAME})++", re.DOTALL)
@@ -109,9 +108,8 @@ def select(text: str, document: Document, budget: Budget) -> list[Location]:
     """Return the matches of a query. Raises Error if it is invalid or exhausts the budget."""
     if len(text) > _LENGTH_MAX or "\0" in text:
         raise Error(f"ERR a JSONPath query can have {_LENGTH_MAX} characters, and no NUL")
-    budget.spend_once(text, _STEPS_PER_CHARACTER * len(text))
     try:
-        nodes = _compile(text)([Location(document.root)], Scope(document.root, budget))
+        nodes = _compile(text)([Location(document.root)], Scope(document.root, budget, {}))
     except RecursionError:
         raise Error("ERR the path is nested too deeply") from None
     budget.spend(len(nodes))  # for their part of the reply

@@ -303,7 +303,7 @@ def json_objkeys(ctx: Context, key: bytes, *rest: bytes) -> Reply:
     """Returns the member names of the objects at a path."""
 
     def names(value: dict[str, Json], budget: Budget) -> Reply:
-        budget.read_bytes(sum(map(name_size, value)))
+        budget.spend_bytes(sum(map(name_size, value)))
         return [name.encode() for name in value]
 
     return _inspect(ctx, key, optional_path("JSON.OBJKEYS", rest), dict, names)

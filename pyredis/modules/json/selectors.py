@@ -33,10 +33,11 @@ from pyredis.modules.json.text import Json
 
 
 class Scope(NamedTuple):
-    """The root of the document, and the budget of the command."""
+    """The root of the document, the budget of the command, and the matches of ``$`` queries."""
 
     root: Json
     budget: Budget
+    absolute_matches: dict[Selector, list[Location]]
 
 
 Selector = Callable[[list[Location], Scope], list[Location]]
@@ -46,6 +47,7 @@ Expression = Callable[[Json, Scope], Any]
 _CONTAINERS: Final = (list, dict)
 _NOTHING: Final = object()  # the value of a query that has no match, or several
 _REGEX_STEPS: Final = 4000
+_ORDINARY_STATES: Final = 128  # A search with up to this many counts as reading the text once.
 _REGEX_OPTIONS: Final = re2.Options()
 _REGEX_OPTIONS.log_errors = False
 _REGEX_OPTIONS.max_mem = 1 << 18
@@ -183,13 +185,18 @@ def _test(parsed: syntax.BaseExpression) -> Expression:
 
 def _matches(query: syntax.FilterQuery) -> Expression:
     select = translate(query.path)
-    is_relative = isinstance(query, syntax.RelativeFilterQuery)
 
-    def matches(value: Json, scope: Scope) -> list[Location]:
+    def relative(value: Json, scope: Scope) -> list[Location]:
         scope.budget.spend(2)
-        return select([Location(value if is_relative else scope.root)], scope)
+        return select([Location(value)], scope)
 
-    return matches
+    def absolute(value: Json, scope: Scope) -> list[Location]:
+        """The result is the same for every value that the filter tests, so it is computed once."""
+        if select not in scope.absolute_matches:
+            scope.absolute_matches[select] = relative(scope.root, scope)
+        return scope.absolute_matches[select]
+
+    return relative if isinstance(query, syntax.RelativeFilterQuery) else absolute
 
 
 def _operand(parsed: syntax.BaseExpression) -> Expression:
@@ -265,7 +272,7 @@ def _comparison(parsed: syntax.InfixExpression) -> Expression:
     return compare_values
 
 
-@lru_cache(maxsize=64)  # more than one command can pay for
+@lru_cache(maxsize=64)
 def _regex(pattern: str) -> Any:
     try:
         return re2.compile(pattern, _REGEX_OPTIONS)
@@ -277,7 +284,7 @@ def _search(text: Json, pattern: Json, budget: Budget) -> bool:
     """Return whether ``text`` contains a match. An invalid pattern matches nothing."""
     if type(text) is not str or type(pattern) is not str:
         return False
-    budget.spend_once((_regex, pattern), _REGEX_STEPS + len(pattern))
-    regex = _regex(pattern)
-    budget.spend(5 + len(pattern) / 1024 + (len(text) * regex.programsize / 32 if regex else 0))
+    regex = budget.compiled(pattern, _regex, _REGEX_STEPS + len(pattern))
+    states = max(1, regex.programsize - _ORDINARY_STATES) if regex else 0
+    budget.spend(5 + len(pattern) / 1024 + len(text) * states / 32)
     return regex is not None and regex.search(text) is not None

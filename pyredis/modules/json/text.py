@@ -1,4 +1,4 @@
-"""Conversion between JSON text and Python values, within fixed limits of depth and size.
+"""Conversion between JSON text and Python values, within a fixed limit of depth.
 
 Integers and floats stay distinct (``2`` and ``2.0``), and objects keep the order of their members.
 An integer that does not fit in 64 bits becomes a float.
@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import math
-import re
 import struct
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
@@ -20,21 +19,16 @@ Json = Any
 
 DEPTH_MAX: Final = 127
 """The most containers that may be nested, as in Redis."""
-SIZE_MAX: Final = 64 << 20
-"""The largest ``size_of`` a document, which bounds the time that one command can take."""
 VALUE_BYTES: Final = 40
 """The smallest ``size_of`` a value: a number and the pointer to it."""
 
 TOO_DEEP: Final = f"ERR recursion limit exceeded: a document can have {DEPTH_MAX} levels"
-TOO_LARGE: Final = f"ERR a document cannot take more than {SIZE_MAX >> 20} MB of memory"
 
 _STRING_BYTES: Final = 64
 _ARRAY_BYTES: Final = 80
 _OBJECT_BYTES: Final = 128
 _NAME_BYTES: Final = 88
-_VALUES_MAX: Final = SIZE_MAX // VALUE_BYTES
 _SHAPES: Final = bytes.maketrans(b"123456789E+", b"000000000ee")
-_STRING: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?', re.DOTALL)
 
 
 def size_of(value: Json, levels: int = DEPTH_MAX) -> int:
@@ -125,14 +119,8 @@ class Parsed(NamedTuple):
     size: int
 
 
-def parse(text: bytes, *, is_limited: bool = True) -> Parsed:
-    """Parse JSON text in UTF-8. Raises Error if it is invalid, too deep or too large.
-
-    Without ``is_limited``, it may have any size.
-    """
-    is_long = is_limited and len(text) > _VALUES_MAX
-    if is_long and _is_crowded(text) and _is_crowded(_STRING.sub(b"", text)):
-        raise Error(TOO_LARGE)
+def parse(text: bytes) -> Parsed:
+    """Parse JSON text in UTF-8. Raises Error if it is invalid or too deep."""
     try:
         string = text.decode()
         # The callbacks for numbers are slow. Only long numbers, large exponents and -0 need them.
@@ -149,8 +137,6 @@ def parse(text: bytes, *, is_limited: bool = True) -> Parsed:
         raise Error("ERR the JSON text is not valid Unicode") from None
     except RecursionError:
         raise Error(TOO_DEEP) from None
-    if is_limited and size > SIZE_MAX:
-        raise Error(TOO_LARGE)
     return Parsed(value, size)
 
 
@@ -159,30 +145,23 @@ def _syntax_problem(error: json.JSONDecodeError) -> str:
     return error.msg.replace("Expecting", "expected").removesuffix(" at").lower()
 
 
-def _is_crowded(text: bytes) -> bool:
-    """Return whether there are too many separators; much faster than building the values."""
-    return text.count(b",") + text.count(b"[") + text.count(b"{") > _VALUES_MAX
-
-
 # Arrays of floats with reduced precision (JSON.SET ... FPHA)
 
 FLOAT_TYPES: Final = {b"FP16": "F16", b"BF16": "BF16", b"FP32": "F32", b"FP64": "F64"}
-_STEPS_PER_ROUNDING: Final = 8
 
 
-def with_float_arrays(value: Json, kind: str, spend: Callable[[int], None]) -> Json:
+def with_float_arrays(value: Json, kind: str) -> Json:
     """Return ``value`` with every array of only numbers rounded to a type of ``FLOAT_TYPES``.
 
-    ``spend`` is ``Budget.spend``. Raises OverflowError if a number is too large for the type.
+    Raises OverflowError if a number is too large for the type.
     """
     if type(value) is dict:
-        return {name: with_float_arrays(each, kind, spend) for name, each in value.items()}
+        return {name: with_float_arrays(each, kind) for name, each in value.items()}
     if type(value) is not list:
         return value
     if all(type(each) in (int, float) for each in value):
-        spend(_STEPS_PER_ROUNDING * len(value))
         return [shortest(float(each), kind) for each in value]
-    return [with_float_arrays(each, kind, spend) for each in value]
+    return [with_float_arrays(each, kind) for each in value]
 
 
 def shortest(number: float, kind: str) -> float:

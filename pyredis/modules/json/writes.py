@@ -26,8 +26,6 @@ from pyredis.modules.json.reads import (
 )
 from pyredis.modules.json.text import (
     FLOAT_TYPES,
-    SIZE_MAX,
-    TOO_LARGE,
     VALUE_BYTES,
     Json,
     Parsed,
@@ -89,9 +87,7 @@ def json_set(ctx: Context, key: bytes, where: bytes, text: bytes, *options: byte
     parsed = parse(text)
     if float_type:
         try:
-            parsed = Parsed(
-                with_float_arrays(parsed.value, float_type, Budget().spend), parsed.size
-            )
+            parsed = Parsed(with_float_arrays(parsed.value, float_type), parsed.size)
         except OverflowError:
             problem = f"value out of range for {float_type} at line 1 column {len(text)}"
             raise Error(f"ERR {problem}") from None
@@ -112,7 +108,7 @@ def json_set(ctx: Context, key: bytes, where: bytes, text: bytes, *options: byte
     if condition != b"XX":
         edit.allow_new_member()
     edit.drop_nested()
-    edit.check_room(parsed, replaces=True)
+    edit.check_room(parsed)
     edit.apply(b"JSON.SET", [text], lambda node: document.put(node, clone(parsed.value)))
     return OK if edit.targets else None
 
@@ -137,6 +133,7 @@ def json_mset(ctx: Context, *words: bytes) -> Reply:
         for key, where, text in zip(words[::3], words[1::3], words[2::3], strict=True):
             path = parse_path(where)
             parsed = parse(text)
+            budget.allow_bytes(parsed.size)  # a later path may search this value
             document = documents.get(key) or ctx.db.write_as(key, Document)
             if document is None and not path.is_root:
                 raise Error(_NOT_AT_ROOT)
@@ -146,7 +143,7 @@ def json_mset(ctx: Context, *words: bytes) -> Reply:
             if not edit.targets:
                 raise path.missing()
             edit.drop_nested()
-            edit.check_room(parsed, replaces=True)
+            edit.check_room(parsed)
             for node in edit.ordered_targets([text]):
                 is_new = not edit.matches
                 put_back = partial(document.put, node, node.value)
@@ -312,12 +309,10 @@ def json_strappend(ctx: Context, key: bytes, *words: bytes) -> Reply:
     edit.restrict([str], "or not a string")
     if type(suffix) is not str:
         raise wrong_type(str, suffix)
-    edit.budget.spend(max(0, len(edit.targets) - 1) * len(suffix) // VALUE_BYTES)
-    strings = {node: node.value + suffix for node in edit.targets}
-    edit.check_growth(sum(size_of(new) - size_of(node.value) for node, new in strings.items()))
+    edit.pay_for_copies(len(suffix))
 
     def append(node: Location) -> int:
-        edit.document.put(node, strings[node])
+        edit.document.put(node, node.value + suffix)
         return len(node.value.encode())
 
     return edit.reply(edit.apply(b"JSON.STRAPPEND", words[-1:], append))
@@ -340,8 +335,6 @@ def _elements(texts: Sequence[bytes]) -> Parsed:
         parsed = parse(text)
         values.append(parsed.value)
         size += parsed.size
-        if size > SIZE_MAX:
-            raise Error(TOO_LARGE)
     return Parsed(values, size)
 
 

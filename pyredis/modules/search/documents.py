@@ -40,10 +40,10 @@ class InvalidValue(Exception):
     """A value that does not fit its field. The argument is the message for FT.INFO."""
 
 
-def select(content: Content, path: bytes, budget: PathBudget) -> list[Value]:
+def select(content: Content, path: bytes) -> list[Value]:
     """Return what a document has at a path. Raises Error if that is invalid or too costly."""
     if isinstance(content, Document):
-        return [match.value for match in parse_path(path).select(content, budget)]
+        return [match.value for match in parse_path(path).select(content, PathBudget())]
     value = content.get(path)
     return [] if value is None else [value]
 

@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
 from pyredis.data.structures.geohash import hash_at
 from pyredis.data.structures.weight import weights
-from pyredis.modules.json.budget import Budget as PathBudget
 from pyredis.modules.json.document import Document
 from pyredis.modules.search import documents
 from pyredis.modules.search.analysis import LANGUAGES, lowercase, tags_of
@@ -161,7 +160,7 @@ class Index:
         values: dict[bytes, list[Any]] = {}
         for field in self.definition.fields:
             try:
-                if selected := documents.select(content, field.path, PathBudget()):
+                if selected := documents.select(content, field.path):
                     values[field.name] = yield from self._convert(field, selected)
                 yield
             except (InvalidValue, Error) as error:
@@ -271,9 +270,8 @@ def _check_requirements(definition: Definition) -> None:
         require(STEMMERS)
     if definition.source is Source.JSON:
         require(JSON_PATHS)
-        budget = PathBudget()  # All paths share it, since one command compiles them all.
         for field in definition.fields:
-            documents.select(Document(None, 0), field.path, budget)
+            documents.select(Document(None, 0), field.path)
 
 
 def _definition_bytes(definition: Definition) -> int:
@@ -288,7 +286,7 @@ def _optional(content: Content, path: bytes | None) -> bytes | None:
     """Return the value at the path of an option such as SCORE_FIELD, if there is one."""
     if path is not None:
         with suppress(Error):
-            for value in documents.select(content, path, PathBudget()):
+            for value in documents.select(content, path):
                 return documents.format_value(value)
     return None
 
