@@ -79,9 +79,20 @@ def test_a_costly_search_is_refused() -> None:
     client = new_client()
     client("ARSET", "a", 0, b"a" * 1_000_000)
     assert client("ARGREP", "a", "-", "+", "RE", "(a|aa)+b") == []  # exponential with backtracking
-    for pattern, error in (("(.{200}){4}b", "too much work"), ("((a{99}){99}){99}", "too complex")):
+    for pattern, error in (
+        ("(.{250}){4}b" * 2, "too much work"),
+        ("((a{99}){99}){99}", "too complex"),
+    ):
         assert error in str(client("ARGREP", "a", "-", "+", "RE", pattern))
     assert "too much work" in str(client("ARGREP", "a", "-", "+", *["MATCH", "b"] * 250))
+
+
+def test_a_search_may_test_every_element_64_times(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pyredis.modules.array.search._BASE_STEPS", 0)  # as if the array were huge
+    client = new_client()
+    client("ARSET", "a", 0, *range(500))
+    assert client("ARGREP", "a", "-", "+", *["EXACT", 499] * 64) == [499]
+    assert "too much work" in str(client("ARGREP", "a", "-", "+", *["EXACT", 499] * 128))
 
 
 def test_a_regular_expression_names_its_extra(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -132,6 +132,27 @@ def test_absurd_requests_are_refused() -> None:
     assert client("KEYS", "*") == [b"v"]
 
 
+def test_a_filter_may_have_256_tokens_and_lists_of_any_length(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("pyredis.modules.vectorset.filters._BASE_STEPS", 0)  # as for a huge set
+    client = new_client()
+    client("VADD", "v", "VALUES", 1, 1, "a", "SETATTR", '{"n":1,"s":"x"}')
+    search = "VSIM", "v", "ELE", "a", "FILTER"
+    alternatives = " or ".join([".n == 1"] * 64)  # 255 tokens
+    for expression in f"{alternatives[:-1]}!0", f".n in {list(range(30_000))}":
+        assert client(*search, expression) == [b"a"]
+    for expression in f"{alternatives} or 1", f".s in '{'x' * 600_000}'":
+        assert "too long" in str(client(*search, expression))
+
+
+def test_a_random_sample_may_have_100000_repetitions() -> None:
+    client = new_client()
+    client("VADD", "v", "VALUES", 1, 1, "a")
+    assert len(client("VRANDMEMBER", "v", -100_000)) == 100_000
+    assert "cannot be less" in str(client("VRANDMEMBER", "v", -100_001))
+
+
 def test_the_highest_id_cannot_be_exceeded() -> None:
     """A payload can set any ID. A set with a higher one could be saved, but not loaded."""
     client = new_client()

@@ -17,7 +17,7 @@ _REGEX_BYTES_MAX: Final = 2048
 # A step is one simple predicate on one element of up to _STEP_BYTES: about a microsecond.
 _STEP_BYTES: Final = 64
 _BASE_STEPS: Final = 200_000
-_PASSES: Final = 8  # over the whole array, in addition to the base
+_PASSES: Final = 64  # over the whole array, in addition to the base
 _STATES_PER_STEP: Final = 16  # of a regular expression, or bytes of a glob pattern
 
 
@@ -86,7 +86,10 @@ class Search:
     def _spend(self, steps: int) -> None:
         self._steps -= steps
         if self._steps < 0:
-            raise Error("ERR the search needs too much work; use a smaller range or fewer patterns")
+            raise Error(
+                "ERR the search needs too much work; use a smaller range, or fewer or simpler "
+                "patterns"
+            )
 
     def matches(self, array: SparseArray, start: int, end: int) -> Iterator[tuple[int, bytes]]:
         """Yield the matching (index, value) pairs. Raises Error if that takes too many steps."""

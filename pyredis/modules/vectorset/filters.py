@@ -18,10 +18,10 @@ from pyredis.modules.vectorset.graph import GraphNode
 from pyredis.protocol.doubles import parse_range_double
 from pyredis.protocol.resp import Error
 
-# A step is one token for one element, with up to _STEP_BYTES of attributes and expression.
+# A step is one token for one element, with up to _STEP_BYTES of attributes or of a string.
 _STEP_BYTES: Final = 2048
 _BASE_STEPS: Final = 300_000
-_STEPS_PER_ELEMENT: Final = 64
+_STEPS_PER_ELEMENT: Final = 256
 _NUMBER_CHARS_MAX: Final = 255
 
 _NUMBER: Final = r"-?[0-9][0-9.eE]*+"
@@ -198,9 +198,14 @@ class Filter:
         """Return the elements that match. Raises Error, at once, if that takes too many steps."""
         nodes = [node for node in nodes if node.attributes]
         size = len(nodes) + sum(len(node.attributes) for node in nodes) // _STEP_BYTES
-        steps = len(self._program) * (size + len(nodes) * len(self._text) // _STEP_BYTES)
+        # A string may be searched for each element, whereas a list of any length takes one lookup.
+        string_bytes = sum(len(step) for step in self._program if type(step) is str)
+        steps = len(self._program) * size + len(nodes) * string_bytes // _STEP_BYTES
         if steps > _BASE_STEPS + _STEPS_PER_ELEMENT * size:
-            raise Error("ERR the FILTER expression is too long for a set of this size")
+            raise Error(
+                "ERR the FILTER expression is too long for a set of this size; "
+                "replace alternatives with a list, as in '.n in [1, 2]'"
+            )
         return [node for node in nodes if self._matches(node.attributes)]
 
     def _matches(self, attributes: bytes) -> bool:
