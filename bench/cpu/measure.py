@@ -25,15 +25,16 @@ Case = tuple[str, str]
 
 CLIENTS: Final = 20
 BASICS: Final = ("get", "set-ex", "hset")
+_EVICTING: Final = ("set-new", "cache")  # the workloads that are measured on a full cache
 TYPICAL: Final[tuple[Case, ...]] = (
     *(
         (name, "plain")
         for name, each in WORKLOADS.items()
-        if name != "set-new" and each not in OTHERS
+        if name not in _EVICTING and each not in OTHERS
     ),
     *((name, "acl") for name in BASICS),
     ("set-ex", "production"),
-    ("set-new", "evicting"),
+    *((name, "evicting") for name in _EVICTING),
 )
 MATRIX: Final[tuple[Case, ...]] = tuple(
     (name, setting)
@@ -107,17 +108,19 @@ def measure(plan: Plan, setting: Setting, workloads: Iterable[Workload]) -> Iter
     """Start both servers with a setting, and yield the cost of each workload on them."""
     with servers(plan, setting) as sides:
         for workload in workloads:
-            count = max(CLIENTS * plan.depth, round(workload.requests * plan.scale))
+            depth = workload.depth or plan.depth
+            count = max(CLIENTS * depth, round(workload.requests * plan.scale))
             # One more round warms up. No round repeats another, since some workloads add keys.
             requests = workload.sample(count * (plan.rounds + 1))
             warm_up, *rounds = (
-                pipelines(requests[at : at + count], plan.depth, setting.multi)
+                pipelines(requests[at : at + count], depth, setting.multi)
                 for at in range(0, len(requests), count)
             )
             filling = pipelines(workload.preparation(), _FILL_DEPTH)
             for side in sides:
                 server, clients = side.server, side.clients
                 server.call("FLUSHALL")
+                server.call("CONFIG", "RESETSTAT")  # An earlier workload may have evicted keys.
                 side.administer(filling)
                 clients.run(warm_up)
                 while setting.evicts and server.info("stats")["evicted_keys"] == "0":

@@ -34,6 +34,7 @@ class Workload:
     setup: Sequence[Command] = ()
     keys: int = len(KEYS)
     requests: int = 16_000
+    depth: int | None = None  # requests in a pipeline, if the workload does not leave that open
 
     def preparation(self) -> list[Request]:
         """Return the commands that create the workload's data on an empty server."""
@@ -92,6 +93,18 @@ def _script(name: str, title: str, body: bytes, *arguments: object, requests: in
     )
 
 
+_HITS_PER_WRITE: Final = 10
+
+
+def _cache_traffic(_key: bytes, n: int) -> Command:
+    """Return a write of a new key, or a read of a key that is too recent to have been evicted."""
+    writes, step = divmod(n, _HITS_PER_WRITE + 1)
+    if step == 0:
+        return ("SET", f"app:page:{writes}", _VALUE, "EX", 3600)
+    # The last two writes may not have run yet, since other clients send them.
+    return ("GET", f"app:page:{writes - 2 - step}")
+
+
 _ALL: Final = (
     Workload(
         "get", "GET", lambda key, n: ("GET", key), lambda key: [("SET", key, _VALUE, "EX", 3600)]
@@ -136,6 +149,7 @@ _ALL: Final = (
         "SET EX of new keys",
         lambda key, n: ("SET", b"%b:%d" % (key, n), _VALUE, "EX", 3600),
     ),
+    Workload("cache", "10 hits per SET EX, no pipeline", _cache_traffic, requests=5500, depth=1),
 )
 
 

@@ -1,4 +1,4 @@
-"""The longest batch while a database grows large, which a mean would hide.
+"""The longest batch while a database grows large and shrinks again, which a mean would hide.
 
 One client sends pipelines of 500 commands, and the server's CPU time is read after each. So other
 programs hardly affect the figures, but work of other threads, such as Redis' lazy freeing, counts.
@@ -56,6 +56,10 @@ def steps(keys: int) -> Iterator[tuple[str, Iterable[Pipeline]]]:
     yield f"SET EX of {keys * 2 // 5:,} new keys", numbered(expiring, 0, keys * 2 // 5)
     yield "", once("FLUSHALL SYNC")
     yield f"XADD to {keys // 20:,} new streams", numbered("XADD key:# * field #", 0, keys // 20)
+    yield "", once("FLUSHALL SYNC")
+    yield "", numbered(expiring, 0, keys)
+    # pyredis rebuilds its dicts when most of their keys are gone.
+    yield f"DEL of {keys:,} keys with a TTL", numbered("DEL key:#", 0, keys)
 
 
 def batches_ms(server: Server, clients: Clients, work: Iterable[Pipeline]) -> list[float]:
