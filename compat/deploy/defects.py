@@ -83,5 +83,5 @@ DEFECTS: Final = {
     "loose-budget": Defect(
         "control-plane", _NODES, "maxUnavailable: 1", "maxUnavailable: 2", "a second pod"
     ),
-    "no-maxmemory": Defect("compose-group", "conf/node.conf", "maxmemory 384mb", "", "maxmemory"),
+    "no-maxmemory": Defect("compose-group", "conf/node.conf", "maxmemory 256mb", "", "maxmemory"),
 }

@@ -5,9 +5,9 @@
 # data, since each holds all of it, and they do NOT give more writes, since the one primary takes
 # them all. For either, raise the limits and maxmemory, or use a cluster.
 #
-# So the target is above what the data alone can take (maxmemory 384mb is about 45 % of 1Gi). It is
-# reached by client buffers, which more replicas do spread. With a lower target, a full cache would
-# drive the group to maxReplicas and keep it there.
+# So the target is above what the data alone can take (a full cache with maxmemory 256mb takes about
+# 45 % of 1Gi). It is reached by client buffers, which more replicas do spread. With a lower target,
+# a full cache would drive the group to maxReplicas and keep it there.
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

@@ -79,7 +79,7 @@ def _memory(nodes: list[Server]) -> Iterator[Finding]:
         warning(
             "There is no maxmemory on {}.",
             "The data grows until the machine swaps or the process is killed.",
-            "Set maxmemory to at most three quarters of the RAM, or under half for pyredis. "
+            "Set maxmemory to at most three quarters of the RAM, or a quarter for pyredis. "
             "For a cache, choose the policy allkeys-lru.",
             "maxmemory",
         ),
@@ -103,7 +103,7 @@ def _memory(nodes: list[Server]) -> Iterator[Finding]:
             yield warning(
                 f"maxmemory on {machine} adds up to {total} RAM.",
                 "Buffers and the pages that a fork copies need more, so the RAM runs out first.",
-                "Keep the sum at three quarters of the RAM or less.",
+                "Keep the sum within three quarters of the RAM, or a quarter for pyredis.",
                 "maxmemory",
             )
 
