@@ -128,10 +128,12 @@ def large_write(side: Side) -> Figures:
 def bulk_writes(side: Side) -> Figures:
     """Write many new keys at a time to a full cache. Eviction must keep up, with no write held."""
     sets = [("SET", b"%b:%d" % (SERIAL, number), bytes(64)) for number in range(5000)]
+    script = ("EVAL", "for n = 1, 5000 do redis.call('SET', ARGV[1] .. n, n) end", 0, SERIAL)
     loads = [
         Load("MSET of 200", [("MSET", *_small_strings(SERIAL + b"a", 200))], clients=20),
         Load("MSET of 5000", [("MSET", *_small_strings(SERIAL + b"b", 5000))]),
         Load("MULTI of 5000", _transaction(sets), clients=4),
+        Load("script of 5000, 100 GETs", [script, *[("GET", "key")] * 100], clients=2),
     ]
     figures = {}
     with new_server(side.server, *_CACHE_OPTIONS) as server, server.connect() as client:

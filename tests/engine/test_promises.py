@@ -224,7 +224,7 @@ def test_no_write_waits_until_room_has_been_made_for_a_large_one(slow_cache: Eng
         lambda: evicted.append(evictor.evicted_keys),
     )
     assert (slow_cache.replies(), other.replies()) == ([1], [1])
-    assert [later - earlier for earlier, later in pairwise(evicted)] == [16, 16]
+    assert [later - earlier for earlier, later in pairwise(evicted)] == [32, 32]
     assert evictor.evicted_keys > evicted[-1] + 100, "the cycle that ends a batch is long"
     assert excess_bytes(slow_cache) > 0
     while slow_cache.engine.deadline_ms() is not None:
@@ -239,15 +239,13 @@ def test_each_write_makes_room_for_itself(slow_cache: EngineClient) -> None:
     assert max(excesses) <= 0
 
 
-def test_queued_writes_continue_an_unfinished_eviction(slow_cache: EngineClient) -> None:
+def test_each_command_continues_an_unfinished_eviction(slow_cache: EngineClient) -> None:
     evictor = slow_cache.node.evictor
     slow_cache("SETRANGE", "large", 300_000, "x")
     evicted = [evictor.evicted_keys]
-    pipelines = [[("MULTI",), ("GET", "k")], [("SET", "k", "v")] * 3]
+    pipelines = [[("GET", "k")] * 3, [("MULTI",), ("SET", "k", "v"), ("SET", "k", "v")]]
     batch([(slow_cache, each) for each in pipelines], lambda: evicted.append(evictor.evicted_keys))
-    before, after_read, after_writes = evicted
-    assert after_read == before
-    assert after_writes >= after_read + 3 * 16
+    assert all(later - earlier >= 3 * 16 for earlier, later in pairwise(evicted))
 
 
 def test_lazy_freeing_does_not_hold_up_the_limit(slow_cache: EngineClient) -> None:

@@ -1,8 +1,8 @@
 """Gives the replicas whose sockets have taken only a part of their output a share of the batch.
 
-Clients can write faster than a replica reads. Its output would then grow until it exceeds the
-limit, and the full synchronization that follows would fail in the same way. So the server waits
-for the replica's socket, for one share (``engine/budget.py``), which slows the clients down.
+Clients can write faster than a replica reads. Its output then grows, and at the limit the replica
+is disconnected. So the server waits for the replica's socket, for one share (``engine/budget.py``).
+That can slow the clients down to a quarter of their rate, but no further.
 
 Waiting helps only if the clients add to that output. So the server does not wait in a batch without
 writes, nor for a snapshot. Nor does it wait for a replica that has stopped reading.
@@ -24,7 +24,7 @@ class SlowReplicas:
     """The replicas of one server that need more than one write in the current batch.
 
     Attributes:
-        behind: Those that have got new output in this batch, and have read, but not all of it.
+        behind: The replicas that are reading, but have not taken all the output of this batch.
     """
 
     def __init__(self, engine: Engine, send: Callable[[Connection], None]) -> None:
