@@ -14,13 +14,12 @@ from compat.environments import new_server
 from compat.servers import real_time_ms
 from compat.sustained.bystander import Bystander
 from compat.sustained.load import SERIAL, SLOW_SCRIPT, Command, Load, Traffic, fill
-from compat.sustained.run import Side, ticks, traffic_figures
-from compat.sustained.verdict import WAIT_S, Figure, Figures, wait_figures
+from compat.sustained.run import Side, ticks
+from compat.sustained.verdict import MB, WAIT_S, Figure, Figures, wait_figures
 from pyredis import local
 from pyredis.protocol.client.blocking import Client, Connection
 from pyredis.protocol.client.replies import Failure
 
-_LINK_BYTES_PER_S: Final = 10_000_000
 _LINK_READ_BYTES: Final = 1 << 16
 _CACHE_BYTES: Final = 32 << 20
 _CACHE_OPTIONS: Final = ("--maxmemory", str(_CACHE_BYTES), "--maxmemory-policy", "allkeys-lru")
@@ -97,8 +96,7 @@ def long_pipelines(side: Side) -> Figures:
         server.call("GEOADD", "places", *places)
         with Traffic(server.target, load) as traffic:
             local.wait_until(lambda: traffic.answered, 120, "a pipeline is answered")
-            figures = traffic_figures(traffic)
-        return figures | wait_figures(bystander.finish(), turn_s=0)
+        return wait_figures(bystander.finish(), turn_s=0)
 
 
 # A full cache
@@ -150,14 +148,14 @@ def bulk_writes(side: Side) -> Figures:
 
 
 @contextmanager
-def _slow_link(replica: Connection) -> Iterator[None]:
+def _slow_link(replica: Connection, bytes_per_s: int) -> Iterator[None]:
     """Read from a connection at a limited rate during a block."""
     stop = threading.Event()
 
     def read() -> None:
         due_s = time.monotonic()
         while not stop.wait(due_s - time.monotonic()):
-            due_s += len(replica.take(_LINK_READ_BYTES)) / _LINK_BYTES_PER_S
+            due_s += len(replica.take(_LINK_READ_BYTES)) / bytes_per_s
 
     with ThreadPoolExecutor(1) as pool:
         reader = pool.submit(read)
@@ -176,9 +174,9 @@ def _reads_per_s(server: local.Process) -> float:
     return traffic.rate * depth
 
 
-def _readers_beside(replica: Connection, server: local.Process) -> Figures:
+def _readers_beside(replica: Connection, bytes_per_s: int, server: local.Process) -> Figures:
     """Compare the rate of readers while a replica reads slowly, and after it has gone."""
-    with Bystander(server.target) as bystander, _slow_link(replica):
+    with Bystander(server.target) as bystander, _slow_link(replica, bytes_per_s):
         beside = _reads_per_s(server)
         waits = bystander.finish()
     replica.close()
@@ -197,13 +195,14 @@ def slow_snapshot(side: Side) -> Figures:
         fill(server, 8000, 10_000)
         replica.send("SYNC")
         next(replica.read_snapshot())
-        return _readers_beside(replica, server)
+        return _readers_beside(replica, 10 * MB, server)
 
 
 def slow_stream(side: Side) -> Figures:
     """Let a replica fetch earlier writes slowly, while the clients only read."""
-    with new_server(side.server) as server, Connection(server.target) as replica:
+    options = ("--repl-diskless-sync-delay", "0")
+    with new_server(side.server, *options) as server, Connection(server.target) as replica:
         replica.send("SYNC")
         list(replica.read_snapshot())
-        fill(server, 6000, 10_000)
-        return _readers_beside(replica, server)
+        fill(server, 1800, 100_000)
+        return _readers_beside(replica, 40 * MB, server)
