@@ -1,6 +1,6 @@
 """Hold loads on pyredis and on Redis 8.8. Does each keep up, and does a bystander have to wait?
 
-    python -m compat.sustained --seed 7                    all cases, in about eleven minutes
+    python -m compat.sustained --seed 7                    all cases, in about ten minutes
     python -m compat.sustained --only expiry full-sync     some cases
     python -m compat.sustained --only expiry --no-redis    pyredis alone
 

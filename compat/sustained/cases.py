@@ -84,7 +84,7 @@ def eviction(side: Side) -> Figures:
             side.traffic(server, writes("ttl", 100, clients=50, depth=32)) as traffic,
         ):
             time.sleep(10)
-            figures = traffic_figures(traffic) | wait_figures(bystander.finish(), traffic.round_s)
+            figures = traffic_figures(traffic) | wait_figures(bystander.finish(), traffic.turn_s)
         evicted = len(keys) - server.call("EXISTS", *keys)
     return figures | {"live keys evicted, of 10,000": Figure(evicted, 100)}
 
@@ -195,7 +195,7 @@ def bus_messages(side: Side) -> Figures:
                 sent = publisher.answered * batch
                 fields = parse_info(busy.call("CLUSTER", "INFO"))
                 waiting.append(sent - int(fields.get("cluster_stats_messages_publish_received", 0)))
-            figures = traffic_figures(readers) | wait_figures(bystander.finish(), readers.round_s)
+            figures = traffic_figures(readers) | wait_figures(bystander.finish(), readers.turn_s)
     return figures | {
         "messages published": Figure(sent),
         "messages not arrived": Figure(max(0, waiting[-1])),

@@ -117,6 +117,7 @@ class Traffic:
         self._pieces = request.split(SERIAL)
         self._target = target
         self._answered = [0] * load.clients
+        self._longest_s = [0.0] * load.clients
         self._serials = itertools.count()
         self._stop = threading.Event()
         self._pool = ThreadPoolExecutor(load.clients)
@@ -146,9 +147,13 @@ class Traffic:
         return self.answered / (self._last_answer_s - self._started_s)
 
     @property
-    def round_s(self) -> float:
-        """The mean time in which each client gets one pipeline answered; 0 before the first."""
-        return self.load.clients / self.rate if self.answered else 0
+    def turn_s(self) -> float:
+        """The longest time that a client of the load has waited for the replies to a pipeline.
+
+        It counts as at most twice the mean, so that a stall of the whole server excuses nothing.
+        """
+        mean_s = self.load.clients / self.rate if self.answered else 0
+        return min(max(self._longest_s), 2 * mean_s)
 
     @property
     def given_up(self) -> int:
@@ -161,9 +166,11 @@ class Traffic:
                 due_s = self._started_s + serial / self.load.rate
                 if self._stop.wait(due_s - time.monotonic()):
                     return
+                sent_s = time.monotonic()
                 self._exchange(connection, serial)
+                self._last_answer_s = answered_s = time.monotonic()
+                self._longest_s[index] = max(self._longest_s[index], answered_s - sent_s)
                 self._answered[index] += 1
-                self._last_answer_s = time.monotonic()
         except ConnectionError:
             return
         except ErrorReply as error:

@@ -127,7 +127,7 @@ def watch(
     load = traffic.load
     buffers_mb = (load.clients + traffic.rate * verdict.LAG_S) * traffic.pipeline_bytes / MB
     figures = traffic_figures(traffic) | verdict.memory_figures(samples, buffers_mb)
-    figures |= verdict.wait_figures(waits, traffic.round_s)
+    figures |= verdict.wait_figures(waits, traffic.turn_s)
     if expiring := sum("PX" in command for command in load.pipeline):
         figures |= verdict.expiry_figures(samples, traffic.rate * expiring)
     if replica is not None:
