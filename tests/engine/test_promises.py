@@ -24,6 +24,7 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import pairwise
 from typing import Any, Final
+from unittest.mock import Mock
 
 import pytest
 
@@ -246,6 +247,18 @@ def test_each_command_continues_an_unfinished_eviction(slow_cache: EngineClient)
     pipelines = [[("GET", "k")] * 3, [("MULTI",), ("SET", "k", "v"), ("SET", "k", "v")]]
     batch([(slow_cache, each) for each in pipelines], lambda: evicted.append(evictor.evicted_keys))
     assert all(later - earlier >= 3 * 16 for earlier, later in pairwise(evicted))
+
+
+def test_a_client_that_an_eviction_wakes_starts_no_second_cycle(slow_cache: EngineClient) -> None:
+    evictor, reader = slow_cache.node.evictor, slow_cache.another()
+    slow_cache("XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM")
+    reader.send("XREADGROUP", "GROUP", "group", "me", "BLOCK", 0, "STREAMS", "stream", ">")
+    slow_cache("SETRANGE", "large", 300_000, "x")
+    db = slow_cache.engine.ks.dbs[0]
+    evictor._sampler = Mock(victim=Mock(side_effect=[(db, b"stream"), None, None]))
+    evictor.evict_to_fit()
+    assert reader.replies()[0].startswith((b"NOGROUP", b"UNBLOCKED"))
+    assert evictor._sampler.has_victim.call_count == 1
 
 
 def test_lazy_freeing_does_not_hold_up_the_limit(slow_cache: EngineClient) -> None:
