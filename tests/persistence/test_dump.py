@@ -160,6 +160,15 @@ def test_restore_errors_match_redis(both: DifferentialClient, args: tuple[str, .
     both("GET", "new")
 
 
+def test_a_checksum_of_zero_is_not_verified() -> None:
+    """Redis 8.8 sends such payloads when it moves whole slots."""
+    client = new_client()
+    assert client("RESTORE", "k", 0, seal(b"\0\1v")[:-8] + bytes(8)) == b"OK"
+    assert client("GET", "k") == b"v"
+    assert client("RESTORE", "l", 0, seal(b"\0\1v")[:-8] + bytes(7) + b"\1") == BAD_FOOTER
+    assert client("RESTORE", "l", 0, seal(b"\0\1v", 200)[:-8] + bytes(8)) == BAD_FOOTER
+
+
 def test_bad_version_or_checksum_is_rejected(both: DifferentialClient) -> None:
     good = seal(b"\0\1v")
     for payload in (b"", b"x", good[:9], good[:-1], good + b"x", good[:-1] + b"x"):

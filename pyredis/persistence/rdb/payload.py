@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Value
 
 _VERSION_BYTES: Final = 2
+_NO_CHECKSUM: Final = bytes(CHECKSUM_BYTES)
 
 
 def dump(
@@ -43,14 +44,19 @@ def dump(
 
 
 def is_valid_payload(payload: bytes, *, checks: bool = True) -> bool:
-    """Return whether a DUMP payload has a supported version and, if ``checks``, a valid CRC64."""
+    """Return whether a DUMP payload has a supported version and, if ``checks``, a valid CRC64.
+
+    As in an RDB file, a checksum of zero means that none was computed.
+    """
     if len(payload) < _VERSION_BYTES + CHECKSUM_BYTES:
         return False
     try:
         dialect_of(_version(payload))
     except VersionError:
         return False
-    return not checks or crc64(payload) == 0  # the CRC of any data followed by its CRC
+    if not checks or payload.endswith(_NO_CHECKSUM):
+        return True
+    return crc64(payload) == 0  # the CRC of any data followed by its CRC
 
 
 def restore(payload: bytes, limits: Limits, *, strict: bool = True) -> Value | None:
