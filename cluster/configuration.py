@@ -305,12 +305,15 @@ def check_data(cluster: Cluster) -> None:
     """Reconcile the loaded keys with the slot table (``verifyClusterConfigWithData``).
 
     A primary claims unassigned slots in which it has keys. Those in another node's slot are
-    deleted. With ``keep-keys`` the slot is marked IMPORTING instead, so that tools move them.
+    deleted. With ``keep-keys`` the slot is marked IMPORTING instead, so that tools move them. The
+    copy that an atomic migration has left is deleted in any case.
     """
     myself = cluster.myself
     if myself.is_replica:
         return
-    foreign = cluster.server.slots_with_keys() & ~myself.slots & ~slots.of(cluster.importing)
+    cluster.drop_transit_keys()
+    served = myself.slots | slots.of(cluster.importing)
+    foreign = cluster.server.slots_with_keys() & ~served & ~cluster.transit_slots
     unowned = foreign & ~cluster.table.owned
     if unowned:
         cluster.log(

@@ -46,6 +46,8 @@ from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS, Cluster, Se
 from pyredis.cluster.rules import availability, cron, dispatch, epochs, heartbeats, manual_failover
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from pyredis.cluster.model.bus import Link
     from pyredis.config.config import Config
 
@@ -56,10 +58,19 @@ class Machine:
     """The state machine of one cluster node."""
 
     def __init__(
-        self, settings: Config, rng: Random, server: ServerQueries, nodes_conf: str = ""
+        self,
+        settings: Config,
+        rng: Random,
+        server: ServerQueries,
+        nodes_conf: str = "",
+        random_bytes: Callable[[int], bytes] | None = None,
     ) -> None:
-        """Load ``nodes_conf``, the text of the file, if given. Raises ConfigurationError."""
-        self.cluster = Cluster(settings, rng, server)
+        """Load ``nodes_conf``, the text of the file, if given. Raises ConfigurationError.
+
+        ``random_bytes`` is the source of secrets. Without it they come from ``rng``, whose output
+        can be predicted.
+        """
+        self.cluster = Cluster(settings, rng, server, random_bytes)
         self._cron_ms = NEVER  # nothing is due before the start
         self._rules_ms = NEVER  # a deadline between two runs of the cron
         self.select_extensions()

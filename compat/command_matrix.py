@@ -27,9 +27,6 @@ TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 """The commands that the harness itself sends around the generated ones."""
 
 MISSING_REASONS: Final = {
-    "CLUSTER MIGRATION": "always an error; slots move key by key",
-    "CLUSTER SYNCSLOTS": "only in the stream of a Redis primary",
-    "TRIMSLOTS": "only in the stream or the append-only file of a Redis primary",
     "MODULE LOAD": "modules are native code and cannot be loaded here",
     "MODULE LOADEX": "modules are native code and cannot be loaded here",
     "SCRIPT DEBUG": "there is no debugger for scripts",

@@ -22,9 +22,8 @@ from pyredis.config.table import BY_NAME
 from pyredis.protocol.specs.synopsis import Argument, arguments
 
 REASONS: Final = {
-    "There is no atomic slot migration. Slots move key by key: pyredis cluster reshard.": (
-        "cluster|migration *, cluster|syncslots *, cluster-slot-migration-handoff-max-lag-bytes, "
-        "cluster-slot-migration-write-pause-timeout, "
+    "Whole slots move with Redis' CLUSTER MIGRATION, not with Valkey's protocol.": (
+        "cluster|syncslots *, "
         "cluster|migrateslots, cluster|getslotmigrations, cluster|cancelslotmigrations, "
         "cluster-slot-migration-log-max-len, slot-migration-max-failover-repl-bytes"
     ),
@@ -77,7 +76,7 @@ MISSING_DEBUG: Final = {
     ),
     "CPython decides when a dict is resized.": "DICT-RESIZING",
     "They serve native modules.": "ENABLE-KEYMETA-RUNTIME-REGISTRATION MARK-INTERNAL-CLIENT",
-    "There is no atomic slot migration.": "ASM-FAILPOINT ASM-TRIM-METHOD",
+    "They steer a slot migration in the tests of Redis.": "ASM-FAILPOINT ASM-TRIM-METHOD",
     "It stops the process at the steps of a full sync over two connections.": "REPL-PAUSE",
 }
 """For each reason, the subcommands of DEBUG."""

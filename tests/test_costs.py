@@ -64,7 +64,7 @@ def test_every_new_command_gets_past_its_checks() -> None:
     missing = {entry.spec.name for entry in entries}
     missing |= {f"RESTORE {example.type_name.decode()}" for example in EXAMPLES.values()}
     missing |= {"RESTORE stream", "GEOSEARCH BYPOLYGON", "GEOSEARCHSTORE BYPOLYGON"}
-    missing -= {"CLUSTER MIGRATION", "CLUSTER SYNCSLOTS", "TRIMSLOTS"}  # refused to all clients
+    missing -= {"CLUSTER MIGRATION", "CLUSTER SYNCSLOTS", "TRIMSLOTS"}  # They need a second node.
     missing -= {f"FT.{name}" for name in UNSUPPORTED_SEARCH.split()}
     missing.remove("FT.CURSOR")  # Its IDs are random, and it runs the steps of FT.AGGREGATE.
     # Commands that delete keys or replace them come last, so that the others find their data.

@@ -10,7 +10,7 @@ values derived from them can be cached.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from hashlib import sha1
 from random import Random
 from typing import TYPE_CHECKING, Protocol
@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.attachment import Extension
     from pyredis.config.config import Config
 
+_SECRET_BYTES = 20
 VOTE_HISTORY_MAX = 50
 SAVE_DELAY_MS = 500
 """The longest delay before saving a current epoch in which this node has not voted."""
@@ -95,7 +96,13 @@ class ServerQueries(Protocol):
 class Cluster:
     """This node's view of the cluster. Sets of slots are integer bitmaps (``slots.py``)."""
 
-    def __init__(self, settings: Config, rng: Random, server: ServerQueries) -> None:
+    def __init__(
+        self,
+        settings: Config,
+        rng: Random,
+        server: ServerQueries,
+        random_bytes: Callable[[int], bytes] | None = None,
+    ) -> None:
         # Inputs and outputs of a step (machine.py)
         self.settings = settings
         self.rng = rng
@@ -111,8 +118,9 @@ class Cluster:
         self.nodes: dict[str, KnownNode] = {self.myself.id: self.myself}
         self.handshakes: dict[str, Handshake] = {}
         self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
-        # All nodes adopt the smallest. Redis nodes log in to each other with it; we only relay it.
-        self.internal_secret = sha1(b"%d" % rng.getrandbits(160)).hexdigest().encode()
+        # The password with which the nodes log in to each other. All adopt the smallest.
+        number = int.from_bytes((random_bytes or rng.randbytes)(_SECRET_BYTES), "little")
+        self.internal_secret = sha1(b"%d" % number).hexdigest().encode()
 
         # Failure detection (health.py)
         self.pfail_nodes: list[KnownNode] = []
@@ -133,7 +141,7 @@ class Cluster:
 
         # Slots (claims.py; owners change only through ``assign``)
         self.table = SlotTable()
-        self.transit_slots = 0  # on a replica: slots whose keys its primary may have to delete
+        self.transit_slots = 0  # slots of which this node may have a mere copy (``migration/``)
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
 
@@ -211,6 +219,8 @@ class Cluster:
             # See ``rules/replica_migration.py``.
             node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
         self.table.assign(slots, node)
+        if node is shard:
+            self.transit_slots &= ~slots
         # If a lost slot came back with this mark, ASK and MOVED would send clients in a circle.
         for slot in [slot for slot in self.migrating if not contains(myself.slots, slot)]:
             del self.migrating[slot]
@@ -230,14 +240,21 @@ class Cluster:
         self.actions.append(action)
         self.manual_failover.end(self)
         self.must_announce = True
-        if self.myself.is_replica:
-            self.transit_slots = 0
+        if self.myself.is_replica and self.transit_slots:
+            # After a partial resync we still have these keys, until our new primary trims them.
+            self.transit_slots &= self.server.slots_with_keys() & ~self.myself.shard.slots
+
+    def set_transit(self, slots: int) -> None:
+        """Change ``transit_slots``. The keys survive a restart, and so must this record."""
+        if slots != self.transit_slots:
+            self.transit_slots = slots
+            self.save(is_urgent=True)
 
     def drop_transit_keys(self) -> None:
-        """After a promotion, delete the keys of others' slots that the old primary has left."""
-        if stale := self.transit_slots & ~self.myself.slots & ~of(self.importing):
-            self.actions.append(DropKeys(stale))
-        self.transit_slots = 0
+        """After a promotion or a restart, delete the copies of slots that we do not serve."""
+        self.transit_slots &= ~self.myself.slots & ~of(self.importing)
+        if self.transit_slots:
+            self.actions.append(DropKeys(self.transit_slots))
 
     def notify_routes(self) -> None:
         """Emit ``RoutesChanged``, unless it is already the last pending action."""

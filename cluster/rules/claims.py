@@ -104,6 +104,13 @@ def give_up(cluster: Cluster, claimant: KnownNode, lost: int) -> None:
         cluster.actions.append(DropKeys(lost))
 
 
+def take_over(cluster: Cluster, imported: int) -> None:
+    """Claim the slots of an atomic migration (``migration/target.py``), and tell all nodes."""
+    cluster.assign(imported, cluster.myself)
+    epochs.bump(cluster)  # Our claim must beat that of the source.
+    cluster.must_announce = True
+
+
 def may_follow(cluster: Cluster, primary: KnownNode) -> bool:
     """Return whether our shard has no slots, so that this node can follow ``primary``."""
     has_slots = cluster.myself.shard.slots != 0

@@ -63,7 +63,7 @@ def _slot_list(arguments: tuple[bytes, ...]) -> list[int]:
     return [slot_number(arg) for arg in arguments]
 
 
-def slot_pairs(arguments: tuple[bytes, ...]) -> Iterator[tuple[int, int]]:
+def _slot_pairs(arguments: tuple[bytes, ...]) -> Iterator[tuple[int, int]]:
     """Parse an even number of arguments as ``(first, last)`` slots. Raises Error."""
     for first, last in zip(arguments[::2], arguments[1::2], strict=True):
         yield slot_number(first), slot_number(last)
@@ -73,10 +73,24 @@ def _slot_ranges(name: str, arguments: tuple[bytes, ...]) -> list[int]:
     if len(arguments) % 2:
         raise Error(f"ERR wrong number of arguments for 'cluster|{name}' command")
     found: list[int] = []
-    for first, last in slot_pairs(arguments):
+    for first, last in _slot_pairs(arguments):
         if first > last:
             raise Error(f"ERR start slot number {first} is greater than end slot number {last}")
         found += range(first, last + 1)
+    return found
+
+
+def slot_set(name: str, arguments: tuple[bytes, ...]) -> int:
+    """Parse the ranges of the subcommand ``name`` as a bitmap. Raises Error, as for an overlap."""
+    if len(arguments) % 2:
+        raise Error(f"ERR wrong number of arguments for 'cluster|{name}' command")
+    found = 0
+    for first, last in list(_slot_pairs(arguments)):
+        if first > last:
+            raise Error(f"ERR start slot number {first} is greater than end slot number {last}")
+        if repeated := found & slots.span(first, last):
+            raise Error(f"ERR Slot {next(slots.members(repeated))} specified multiple times")
+        found |= slots.span(first, last)
     return found
 
 
@@ -178,6 +192,8 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
         if slots.contains(cluster.myself.slots, slot):
             raise Error(f"ERR I'm already the owner of hash slot {slot}")
         cluster.importing[slot] = _migration_peer(cluster, arguments[0])
+        # The keys that arrive from now on are no mere copy.
+        cluster.set_transit(slots.without(cluster.transit_slots, 1 << slot))
     elif word == b"NODE" and len(arguments) == 1:
         _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
     else:

@@ -13,10 +13,11 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster import configuration
+from pyredis.cluster.migration import commands as migration
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.messages import Publication
 from pyredis.cluster.model.slots import slot_of
-from pyredis.cluster.server import admin, explain, foreign_stream, slot_commands, status
+from pyredis.cluster.server import admin, explain, keys, slot_commands, status
 from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.commands.table import command_modules
@@ -32,21 +33,23 @@ if TYPE_CHECKING:
 command = CommandGroup("cluster")
 
 _SUBCOMMANDS: Final[dict[str, Callable[..., Reply]]] = {
-    "ADDSLOTS": admin.addslots,
-    "ADDSLOTSRANGE": admin.addslotsrange,
     "BUMPEPOCH": admin.bumpepoch,
     "COUNT-FAILURE-REPORTS": status.count_failure_reports,
-    "DELSLOTS": admin.delslots,
-    "DELSLOTSRANGE": admin.delslotsrange,
     "FAILOVER": admin.failover,
     "FLUSHSLOTS": admin.flushslots,
     "FORGET": admin.forget,
-    "INFO": status.info,
     "LINKS": status.links,
     "REPLICATE": admin.replicate,
     "RESET": admin.reset,
     "SET-CONFIG-EPOCH": admin.set_config_epoch,
 }
+_ASSIGNMENTS: Final[dict[str, Callable[..., Reply]]] = {
+    "ADDSLOTS": admin.addslots,
+    "ADDSLOTSRANGE": admin.addslotsrange,
+    "DELSLOTS": admin.delslots,
+    "DELSLOTSRANGE": admin.delslotsrange,
+}
+"""The subcommands that cancel a migration of the slots that they change."""
 _TIMELESS: Final[dict[str, Callable[..., Reply]]] = {
     "COUNTKEYSINSLOT": lambda ctx, slot: status.countkeysinslot(ctx.node.service.cluster, slot),
     "GETKEYSINSLOT": lambda ctx, slot, count: status.getkeysinslot(
@@ -67,7 +70,7 @@ _WITH_PORTS: Final[dict[str, Callable[..., Reply]]] = {
 
 def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     """Build a cluster node's command table, with its own statistics. Raises ValueError."""
-    modules = *command_modules(), sys.modules[__name__], foreign_stream, slot_commands
+    modules = *command_modules(), sys.modules[__name__], slot_commands
     table = Table.of(*modules, overrides=_overrides())
     for old, new in renamed:
         table.rename(encode(old), encode(new))
@@ -78,14 +81,20 @@ def _overrides() -> dict[str, Override]:
     """Return the commands that work differently in cluster mode."""
     handlers: dict[str, Handler] = {
         **{f"CLUSTER {name}": _handler(each) for name, each in _SUBCOMMANDS.items()},
+        **{f"CLUSTER {name}": partial(_assign, each) for name, each in _ASSIGNMENTS.items()},
         **{f"CLUSTER {name}": each for name, each in _TIMELESS.items()},
         **{f"CLUSTER {name}": _handler_with_ports(each) for name, each in _WITH_PORTS.items()},
         "CLUSTER HELP": lambda ctx: help_reply(ctx, "CLUSTER"),
+        "CLUSTER INFO": _info,
         "CLUSTER MEET": _meet,
+        "CLUSTER MIGRATION": migration.migration,
         "CLUSTER SAVECONFIG": _saveconfig,
         "CLUSTER SETSLOT": _setslot,
         "CLUSTER SHARDS": _shards,
         "CLUSTER SLOTS": _slots,
+        "CLUSTER SYNCSLOTS": migration.syncslots,
+        "TRIMSLOTS": migration.trimslots,
+        "DBSIZE": lambda ctx: keys.count_visible(ctx.db),
         "ASKING": asking,
         "READONLY": readonly,
         "READWRITE": readwrite,
@@ -168,7 +177,29 @@ def _meet(ctx: ClusterContext, *arguments: bytes) -> Reply:
 
 def _setslot(ctx: ClusterContext, *arguments: bytes) -> Reply:
     """Run SETSLOT, unless a Valkey 8 primary has replicated it: the bus reports new owners."""
-    return OK if ctx.session.from_primary else _perform(ctx, admin.setslot, *arguments)
+    if ctx.session.from_primary:
+        return OK
+    if ctx.engine.role == "master":
+        migration.check_setslot(ctx.node.service.migrations, admin.slot_number(arguments[0]))
+    return _perform(ctx, admin.setslot, *arguments)
+
+
+def _assign(function: Callable[..., Reply], ctx: ClusterContext, *arguments: bytes) -> Reply:
+    migrations = ctx.node.service.migrations
+
+    def assign(cluster: Cluster) -> Reply:
+        before = cluster.table.owned
+        reply = function(cluster, *arguments)
+        if migrations.task is not None and migrations.task.slots & (before ^ cluster.table.owned):
+            migrations.cancel("slots configuration updated")
+        return reply
+
+    return _perform(ctx, assign)
+
+
+def _info(ctx: ClusterContext) -> Reply:
+    fields = migration.info_fields(ctx.node.service.migrations)
+    return _perform(ctx, partial(status.info, migration=fields))
 
 
 def _saveconfig(ctx: ClusterContext) -> Reply:

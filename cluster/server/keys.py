@@ -14,12 +14,15 @@ from collections import defaultdict
 from itertools import islice
 from typing import TYPE_CHECKING
 
-from pyredis.cluster.model.slots import of, slot_of
+from pyredis.cluster.model.slots import contains, members, of, slot_of
 from pyredis.data.keyspace.indexes import all_keys
 from pyredis.data.structures.index import KeyIndex
 
 if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable
+
     from pyredis.data.keyspace.database import Database
+    from pyredis.data.keyspace.keyspace import Keyspace
 
 
 class SlotIndex(KeyIndex):
@@ -60,33 +63,55 @@ def slots_of(db: Database) -> int:
 
 
 def within(db: Database, slots: int) -> list[bytes]:
-    """Return all keys in ``slots``. O(n) without the slot index."""
+    """Return all keys in ``slots``, also hidden ones. O(n) without the slot index."""
     if isinstance(db.indexes.keys, SlotIndex):
         by_slot = db.indexes.keys.by_slot
         return [key for slot in by_slot if slots >> slot & 1 for key in by_slot[slot]]
     return [key for key in db.data if slots >> slot_of(key) & 1]
 
 
-def delete(db: Database, slots: int) -> list[bytes]:
-    """Delete all keys in ``slots``, and return them. O(n) without the slot index.
+def candidates(db: Database, slots: int) -> list[bytes]:
+    """Return a list that includes all keys in ``slots``, without computing the slot of any key."""
+    return within(db, slots) if isinstance(db.indexes.keys, SlotIndex) else list(db.data)
+
+
+def delete(db: Database, names: Iterable[bytes]) -> None:
+    """Delete those of the keys that exist. The caller propagates the change.
 
     The keys have only moved, so no keyspace event is published. WATCH and tracking see the change.
     """
-    names = within(db, slots)
     for key in names:
-        db.ks.free(db.remove(key))
-        db.changed(key, "trimslot")
-    return names
+        if (value := db.remove(key)) is not None:
+            db.ks.free(value)
+            db.changed(key, "trimslot", count=0)
+
+
+def count_side_effect(ks: Keyspace) -> None:
+    """Count a change for the save points, but not as a write of the running command, if any."""
+    ks.dirty += 1
+    ks.unit.dirty_at_start += 1
 
 
 def count(db: Database, slot: int) -> int:
-    """Return the number of keys in ``slot``. Builds the slot index on first use."""
-    return len(_index(db).by_slot.get(slot, ()))
+    """Return the number of keys in ``slot``; 0 if it is hidden. Builds the slot index."""
+    return len(_visible(db, slot))
+
+
+def count_visible(db: Database) -> int:
+    """Return the number of keys outside the hidden slots. Builds the slot index if any is."""
+    if not db.ks.hidden_slots:
+        return len(db.data)
+    by_slot = _index(db).by_slot
+    return len(db.data) - sum(len(by_slot.get(slot, ())) for slot in members(db.ks.hidden_slots))
 
 
 def some(db: Database, slot: int, limit: int) -> list[bytes]:
-    """Return up to ``limit`` keys of ``slot``. Builds the slot index on first use."""
-    return list(islice(_index(db).by_slot.get(slot, ()), limit))
+    """Return up to ``limit`` keys of ``slot``; none if it is hidden. Builds the slot index."""
+    return list(islice(_visible(db, slot), limit))
+
+
+def _visible(db: Database, slot: int) -> Collection[bytes]:
+    return () if contains(db.ks.hidden_slots, slot) else _index(db).by_slot.get(slot, ())
 
 
 def _index(db: Database) -> SlotIndex:

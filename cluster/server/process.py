@@ -168,8 +168,9 @@ class ClusterServer(DataServer):
             self.log(
                 "warning",
                 f"WARNING: The cluster bus has no passwords. Any host that reaches port {port} "
-                "can join this cluster and take its slots. Set cluster-secret or tls-cluster, or "
-                "use a firewall. A cluster with Redis nodes must run without cluster-secret.",
+                "can join this cluster, read its keys and take its slots. Set cluster-secret or "
+                "tls-cluster, or use a firewall. "
+                "A cluster with Redis nodes must run without cluster-secret.",
             )
         return True
 

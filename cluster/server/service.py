@@ -11,7 +11,6 @@ any packet or reply is sent.
 
 from __future__ import annotations
 
-from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.base.interfaces.machine import Persist
@@ -19,6 +18,8 @@ from pyredis.base.timers import NEVER
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions import addresses
 from pyredis.cluster.machine import Machine
+from pyredis.cluster.migration.commands import login
+from pyredis.cluster.migration.service import Migrations
 from pyredis.cluster.model.actions import (
     OVERFLOW,
     Deliver,
@@ -33,7 +34,7 @@ from pyredis.cluster.model.actions import (
 from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.rules import heartbeats
-from pyredis.cluster.server import admin, foreign_stream, keys
+from pyredis.cluster.server import admin, keys
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.secret import Authenticator
 from pyredis.cluster.server.shard_copy import ShardCopy
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
 
 SETTINGS: Final = tuple(
     row.name
@@ -90,10 +92,12 @@ class Service(StateMachineComponent):
         super().__init__(node.engine)
         self.node = node
         self.shell = shell
-        self.machine = Machine(self.engine.config, self.engine.rng, self)
+        engine = self.engine
+        self.machine = Machine(engine.config, engine.rng, self, random_bytes=engine.random_bytes)
         self.cluster: Cluster = self.machine.cluster
         self.admission = Admission(self)
         self.slot_usage = SlotUsage(self.engine)
+        self.migrations = Migrations(self)
         self.observers.append(self._log_decision)
         self.handlers |= {
             ReplicateFrom: self._replicate_from,
@@ -110,7 +114,6 @@ class Service(StateMachineComponent):
         self._is_started = False
         self._announced_ms = 0  # when the last PONGs were sent from inside a script
         node.scripting.on_slow_script = lambda run: self._announce_life()
-        engine = self.engine
         self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, wanted=True)
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, wanted=True)
@@ -208,6 +211,8 @@ class Service(StateMachineComponent):
         if drops_keys and self.engine.role == "master":
             actions = self._drop_keys_first(actions)
         self.perform(actions)
+        if self.migrations.task or self.cluster.transit_slots or self.engine.ks.hidden_slots:
+            self.migrations.on_view_changed()
         self._due_ms = self.machine.deadline()
 
     def _drop_keys_first(self, actions: list[Action]) -> list[Action]:
@@ -282,8 +287,10 @@ class Service(StateMachineComponent):
         ks = self.engine.ks
         if self.engine.role != "master":
             return
-        for key in keys.delete(ks.dbs[0], action.slots):
-            ks.unit.dirty_at_start += 1  # not a change by the running command, if there is one
+        lost = self.migrations.trim_lost(action.slots)
+        for key in keys.within(ks.dbs[0], lost) if lost else ():
+            keys.delete(ks.dbs[0], [key])
+            keys.count_side_effect(ks)
             ks.propagate(0, (b"UNLINK", key), is_side_effect=True)
         if ks.work_pending and not ks.unit.depth:
             ks.unit.propagate_separately()  # a transaction must not span slots
@@ -388,13 +395,13 @@ class ClusterNode(DataNode):
     def __init__(self, engine: Engine, shell: Shell) -> None:
         super().__init__(engine)
         self.service = Service(self, shell)
-        self.link_users.append(self.service)
+        self.link_users += [self.service, self.service.migrations]
         self.shutdown_failover = ShutdownFailover(self, self.service)
         engine.ctx = ClusterContext(engine, self)
         self.replication.hooks = Hooks(
             why_refuse_full_sync=self._why_refuse_full_sync,
             why_postpone_full_sync=self._why_postpone_full_sync,
-            on_snapshot=partial(foreign_stream.on_snapshot, self.service.cluster),
+            on_snapshot=self.service.migrations.on_primary_snapshot,
             hands_over_on_shutdown=self.shutdown_failover.is_enabled,
         )
 
@@ -458,6 +465,15 @@ class ClusterNode(DataNode):
     def internal_secret(self) -> bytes:
         """Return the secret that the nodes of this cluster have agreed on."""
         return self.service.cluster.internal_secret
+
+    def login_internal(self, session: Session, secret: bytes) -> None:
+        """Authenticate a session as another node of the cluster. Raises Error if that fails."""
+        login(self.engine, session, secret, self.internal_secret())
+
+    def migration_buffers(self) -> tuple[int, int, int]:
+        """Return the bytes of a slot migration: unsent, unapplied, and the peak of the latter."""
+        migrations = self.service.migrations
+        return migrations.output_bytes, migrations.input_bytes, migrations.peak_buffer_bytes
 
     def kill_bus_links(self, direction: bytes, node_id: bytes) -> None:
         """Close links of the bus. Raises Error for an unknown direction or node."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.model.slots import contains, slot_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,7 +22,7 @@ class SlotUsage:
     """The totals of each slot since the server started.
 
     As in Redis, a total grows while its metric is enabled, and survives a change of the setting.
-    It is also kept when the slot moves to another node.
+    It is also kept when the slot moves key by key, but an atomic migration resets it.
     """
 
     def __init__(self, engine: Engine) -> None:
@@ -43,6 +43,12 @@ class SlotUsage:
             metrics[b"network-bytes-in"] = lambda slot: self._bytes_in[slot]
             metrics[b"network-bytes-out"] = lambda slot: self._bytes_out[slot]
         return metrics
+
+    def reset(self, slots: int) -> None:
+        """Set the totals of the slots in a bitmap to zero."""
+        for totals in (self._spent_ns, self._bytes_in, self._bytes_out):
+            for slot in [slot for slot in totals if contains(slots, slot)]:
+                del totals[slot]
 
     def _apply_setting(self) -> None:
         enabled = self._engine.config.cluster_slot_stats_enabled

@@ -179,8 +179,11 @@ def _shard_member(cluster: Cluster, node: KnownNode) -> Map:
 # The state
 
 
-def info(cluster: Cluster) -> Verbatim:
-    """Return the cluster state, slot counts, epochs and message counters: CLUSTER INFO."""
+def info(cluster: Cluster, migration: Mapping[str, int] = MappingProxyType({})) -> Verbatim:
+    """Return the cluster state, slot counts, epochs and counters: CLUSTER INFO.
+
+    ``migration`` has the fields about atomic slot migration, without their common prefix.
+    """
     by_health = dict.fromkeys(Health, 0)
     for node in cluster.voters():
         by_health[node.health] += node.slots.bit_count()
@@ -198,6 +201,7 @@ def info(cluster: Cluster) -> Verbatim:
         *_counts(sent, "sent"),
         *_counts(received, "received"),
         f"total_cluster_links_buffer_limit_exceeded:{cluster.bus.overflows}",
+        *(f"cluster_slot_migration_{name}:{value}" for name, value in migration.items()),
     ]
     return Verbatim("".join(line + "\r\n" for line in lines).encode())
 

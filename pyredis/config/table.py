@@ -594,6 +594,10 @@ class Settings:
         frozenset(),
         note="Measures `cpu`, `net` or both, which slows down every command; not memory.",
     )
+    cluster_slot_migration_handoff_max_lag_bytes: int = size(1 << 20)
+    cluster_slot_migration_write_pause_timeout: int = number(10_000, 0, LONG_MAX)
+    cluster_slot_migration_sync_buffer_drain_timeout: int = number(60_000, 0, LONG_MAX, hidden=True)
+    cluster_slot_migration_max_archived_tasks: int = number(32, 1, hidden=True)
     cluster_link_sendbuf_limit: int = size(0, 0, ULONG_MAX)
     cluster_announce_ip: str = special(Text(unset_by_empty=True, check=check.announced_ip), "")
     cluster_announce_hostname: str = special(Text(unset_by_empty=True, check=check.hostname), "")

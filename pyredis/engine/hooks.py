@@ -43,6 +43,7 @@ class TimerOrder(IntEnum):
     LINKS = 0  # state machines with links to other nodes
     SHUTDOWN = 1  # finish a shutdown that has nothing left to wait for
     INDEXING = 2  # add some of the existing keys to a search index
+    TRIMMING = 3  # delete some of the keys of hash slots that another node serves
 
 
 class BeforeReplyOrder(IntEnum):
@@ -97,10 +98,13 @@ class Hooks:
         self.before_reply: OrderedHook[Job] = OrderedHook()
         self.deadlines: OrderedHook[Callable[[], int | None]] = OrderedHook()
         self.cron_jobs: list[Job] = []
+        self.stream_gate: Gate | None = None  # a check for the commands of this replica's primary
         self.on_call: OrderedHook[Callable[[Call], None]] = OrderedHook()  # see observe_calls
         self.on_connect: list[Callable[[Session], None]] = []
         self.on_disconnect: list[Callable[[Session], None]] = []
+        self.on_pause: list[Callable[[str], None]] = []  # called with the reason of a new pause
         self.on_pause_end: list[Job] = []
+        self.on_flush: list[Job] = []  # called before FLUSHDB or FLUSHALL empties a database
         self.on_data_replaced: list[Job] = []
         # Called with the number of milliseconds for which a long command has stalled the server.
         self.on_stall: list[Callable[[int], None]] = []

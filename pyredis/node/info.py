@@ -18,7 +18,6 @@ Fields specific to a C implementation get the closest meaning:
     io_thread_0            the only thread
     *_shared, *_unshared   always 0: a reply is a copy, and never refers to a stored value
     *full_sync_buffer*     always 0: during a full sync the primary buffers the stream
-    *slot_migration*       always 0: there is no atomic slot migration
     avg_pipeline_length    the mean number of requests in a read
     allocator_muzzy        always 0: the allocator does not report released pages
     mem_overhead_db_hashtable_rehashing   always 0: a dict is resized in one step
@@ -178,6 +177,7 @@ def _memory(node: DataNode) -> Text:
     engine = node.engine
     view = Overview(node)
     config = engine.config
+    migration_output, migration_input, migration_peak = node.migration_buffers()
     return (
         _memory_used(view, node.memory.peak_time_s, engine.host.memory_total_bytes),
         _memory_of_scripts(view, node.scripting),
@@ -200,9 +200,9 @@ def _memory(node: DataNode) -> Text:
         f"mem_clients_normal:{view.clients}\r\n"
         "mem_clients_normal_shared:0\r\n"
         "mem_clients_normal_unshared:0\r\n"
-        "mem_cluster_slot_migration_output_buffer:0\r\n"
-        "mem_cluster_slot_migration_input_buffer:0\r\n"
-        "mem_cluster_slot_migration_input_buffer_peak:0\r\n"
+        f"mem_cluster_slot_migration_output_buffer:{migration_output}\r\n"
+        f"mem_cluster_slot_migration_input_buffer:{migration_input}\r\n"
+        f"mem_cluster_slot_migration_input_buffer_peak:{migration_peak}\r\n"
         f"mem_cluster_links:{sum(node.bus_buffers())}\r\n"
         f"mem_aof_buffer:{view.aof_buffer}\r\n"
         "mem_allocator:pymalloc\r\n"

@@ -40,6 +40,7 @@ if TYPE_CHECKING:
 
     from pyredis.base.interfaces.machine import LinkUser
     from pyredis.engine.engine import Engine
+    from pyredis.engine.sessions.session import Session
 
 
 class Node:
@@ -77,6 +78,14 @@ class Node:
     def internal_secret(self) -> bytes:
         """Return the secret that the nodes of a cluster share. Raises Error without a cluster."""
         raise Error("ERR Internal secret is missing")
+
+    def login_internal(self, session: Session, secret: bytes) -> None:
+        """Authenticate a session as another node of the cluster. Raises Error if that fails."""
+        raise Error("ERR Cannot authenticate as an internal connection on non-cluster instances")
+
+    def migration_buffers(self) -> tuple[int, int, int]:
+        """Return the bytes of a slot migration: unsent, unapplied, and the peak of the latter."""
+        return 0, 0, 0
 
     def streamed_bytes(self) -> tuple[int, int]:
         """Return the number of replication bytes received and sent."""

@@ -107,6 +107,7 @@ class Saver:
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
         self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
+        self.before_snapshot: list[Callable[[], None]] = []  # they may run in the child process
         self.reset_stats()
         engine.config.subscribe(("save", "stop-writes-on-bgsave-error"), self._apply_gate)
 
@@ -386,6 +387,8 @@ class Saver:
     def snapshot(self) -> Snapshot:
         """Return the current state, which is valid until the next change."""
         engine = self.engine
+        for job in self.before_snapshot:
+            job()
         fields: dict[str, object] = {
             "redis-ver": engine.release.redis_version,
             "redis-bits": engine.host.arch_bits,

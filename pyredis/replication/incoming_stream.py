@@ -32,6 +32,8 @@ class BrokenStreamError(Exception):
 class IncomingStream:
     """The session that executes a primary's commands, and the bytes that are not yet applied."""
 
+    is_from_primary = True  # False in a subclass for the stream of another node
+
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.session: Session | None = None  # None while the link is down
@@ -46,7 +48,8 @@ class IncomingStream:
         engine = self._engine
         session = engine.connect(address)
         engine.stats.connections -= 1  # INFO counts only the connections that were accepted.
-        session.from_primary = session.trusted = session.authenticated = True
+        session.from_primary = self.is_from_primary
+        session.trusted = session.authenticated = True
         session.user = None
         session.restricted = None
         session.reader.accepts_inline = False  # An inline command means that framing was lost.
@@ -111,8 +114,11 @@ class IncomingStream:
         finally:
             engine.ks.ignore_expiry = False
             engine.own_writes.end_stream()
-        session.out.clear()  # The primary expects no replies.
+        self._discard_replies(session)
         return data[:position]
+
+    def _discard_replies(self, session: Session) -> None:
+        session.out.clear()  # The primary expects no replies.
 
     def _has_no_complete_unit(self, session: Session) -> bool:
         """Return whether all unapplied bytes belong to one unfinished command or transaction."""

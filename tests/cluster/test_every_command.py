@@ -61,6 +61,8 @@ def test_random_arguments_cause_no_internal_error(name: str) -> None:
         arguments = rng.choices(words, k=count)
         client(*name.split(), *arguments)
         assert not client.engine.stats.unexpected_errors, arguments
+        if client.session.closing:  # CLUSTER SYNCSLOTS disconnects all but other nodes.
+            client = client.another()
 
 
 @pytest.mark.parametrize("option", ["BY", "GET"])

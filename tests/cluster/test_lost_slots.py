@@ -14,7 +14,7 @@ from pyredis.cluster.server import keys
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, NullArray
-from tests.support.cluster_node import add_known_node, record_stream, serving
+from tests.support.cluster_node import add_known_node, record_stream, run_batch, serving
 
 
 def fill(node: ClusterNode, count: int) -> None:
@@ -106,4 +106,5 @@ def test_a_promoted_replica_deletes_what_its_primary_has_not() -> None:
     assert len(node.engine.ks.dbs[0].data) == 100  # only the primary deletes keys
     roles.replace_primary(cluster, 9, RoleReason.ELECTED)
     node.service.finish()
+    run_batch(node)
     assert not node.engine.ks.dbs[0].data

@@ -34,7 +34,8 @@ def test_the_reading_order_lists_exactly_the_existing_files() -> None:
     names = {path.relative_to(folder).as_posix() for path in paths if path.name != "__init__.py"}
     missing = {name for name in names if f"`{name}`" not in README}
     assert not missing, "add these to cluster/README.md"
-    assert set(re.findall(r"`((?:model|rules|extensions|server)/\w+\.py)`", README)) <= names
+    listed = re.findall(r"`((?:model|rules|extensions|server|migration)/\w+\.py)`", README)
+    assert set(listed) <= names
 
 
 def test_the_functions_and_links_in_the_readme_exist() -> None:

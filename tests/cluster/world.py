@@ -82,6 +82,9 @@ class StubServer:
         self.is_paused = False
         self.loading = False
 
+    def random_bytes(self, size: int) -> bytes:
+        return Random(self.member.port + self.member.world.now_ms).randbytes(size)
+
     def wall_ms(self) -> int:
         return self.member.world.now_ms + self.member.wall_ms
 

@@ -26,7 +26,7 @@ REQUESTS_MAX = 1000  # for a command of which no request has had an effect yet
 REPLICA_LAG_MS = 1500
 
 WRITES = [entry for entry in command_table().all(with_families=True) if "write" in entry.spec.flags]
-NEEDS_A_NETWORK = {"MIGRATE"}  # see test_migrate.py
+NEEDS_A_NETWORK = {"MIGRATE", "TRIMSLOTS"}  # see test_migrate.py and test_atomic_migration.py
 
 # A script has requests between semicolons. CHUNK stands for the reply of the previous request.
 INITIAL_DATA = {

@@ -1,4 +1,4 @@
-"""Redis 8.8 primaries move slots with CLUSTER MIGRATION, and their pyredis replicas take over.
+"""Slots move with CLUSTER MIGRATION in a cluster of Redis 8.8 and pyredis, and replicas take over.
 
 A client increments counters all the time, and counts the increments that were acknowledged. In the
 end each counter must have that value, and must exist on the owner of its slot and on no other
@@ -16,11 +16,12 @@ from threading import Event, Thread
 from typing import Final
 
 import pytest
+import trustme
 
 from compat.environments import redis_server
 from pyredis import local
 from pyredis.cluster.model.slots import slot_of
-from pyredis.local import Member, Shard, wait_until
+from pyredis.local import HOST, Member, Shard, free_cluster_port, wait_until
 from pyredis.protocol.client.blocking import ResponseError
 
 pytestmark = pytest.mark.needs("micromamba")
@@ -95,7 +96,7 @@ class Deployment:
 
     def await_state(self, state: str) -> None:
         def is_reached() -> bool:
-            (task,) = self.target.primary.call("CLUSTER", "MIGRATION", "STATUS", "ALL")
+            task, *_ = self.target.primary.call("CLUSTER", "MIGRATION", "STATUS", "ALL")
             return bool(task[task.index(b"state") + 1] == state.encode())
 
         wait_until(is_reached, LIMIT_S, f"the import is in the state {state}")
@@ -163,6 +164,11 @@ def is_logging(node: Member) -> bool:
     return info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0"
 
 
+def stored_keys(node: Member) -> int:
+    """Return the number of keys in memory, which includes the hidden ones."""
+    return int(node.info("keyspace").get("db0", "keys=0").partition(",")[0].removeprefix("keys="))
+
+
 def full_syncs(primary: Member) -> int:
     return int(primary.info("stats")["sync_full"])
 
@@ -207,7 +213,7 @@ def test_a_replica_that_takes_over_during_an_import_keeps_none_of_its_keys(
         if mishap == "full sync":
             sync_anew(target)
     catch_up(target)
-    assert any(slot_of(key) in MOVED for key in target.replica.call("KEYS", "*"))
+    assert stored_keys(target.replica) > target.replica.call("DBSIZE")
     deployment.promote(target, from_file=mishap == "restart")
     deployment.check(owner=deployment.source)
     # Keys that were only out of sight would come back with a restart, as slots being imported.
@@ -216,3 +222,92 @@ def test_a_replica_that_takes_over_during_an_import_keeps_none_of_its_keys(
     target.primary.start()
     assert target.primary.call("DBSIZE") == held
     assert b"-<-" not in target.primary.call("CLUSTER", "NODES")
+
+
+# pyredis as the source or the target. Each primary has a replica of the other kind.
+
+
+@pytest.fixture(params=["from pyredis to Redis", "from Redis to pyredis"])
+def mixed(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Deployment]:
+    programs = [local.PYREDIS, (redis_server("8.8.0"),)]
+    if request.param == "from Redis to pyredis":
+        programs.reverse()
+    shards = [programs, programs[::-1], programs]
+    with local.LocalCluster(shards, directives=DIRECTIVES, folder=tmp_path) as cluster:
+        yield Deployment(cluster)
+
+
+def write_all_types(node: Member) -> list[str]:
+    """Write small and large values with deadlines to a slot of ``MOVED``. Return their keys."""
+    keys = []
+    for size in (3, 700):  # Up to 512 elements are sent with RESTORE.
+        once, twice = range(size), [number // 2 for number in range(2 * size)]
+        items, members, fields, scores, stream = (f"{{b}}{size}:{name}" for name in "lshzx")
+        node.call("RPUSH", items, *once)
+        node.call("SADD", members, *once)
+        node.call("HSET", fields, *twice)
+        node.call("HEXPIRE", fields, 900, "FIELDS", 1, 1)
+        node.call("ZADD", scores, *twice, "-inf", "low")
+        for number in once:
+            node.call("XADD", stream, "*", "n", number)
+        node.call("XGROUP", "CREATE", stream, "group", 0)
+        keys += [items, members, fields, scores, stream]
+    for key in keys:
+        node.call("EXPIRE", key, 900)
+    return keys
+
+
+def contents(node: Member, keys: list[str]) -> list[object]:
+    node.call("READONLY")
+    return [node.call("DEBUG", "DIGEST-VALUE", *keys), [node.call("PEXPIRETIME", k) for k in keys]]
+
+
+def test_slots_move_between_the_two_kinds_under_load(mixed: Deployment) -> None:
+    source, target = mixed.source, mixed.target
+    keys = write_all_types(source.primary)
+    before = contents(source.primary, keys)
+    source.primary.call("CONFIG", "SET", "rdb-key-save-delay", 5000)
+    with mixed.load():
+        target.primary.call("CLUSTER", "MIGRATION", "IMPORT", MOVED[0], MOVED[-1])
+        mixed.await_state("completed")
+    giver = source.primary
+    wait_until(lambda: stored_keys(giver) == giver.call("DBSIZE"), LIMIT_S, "the source trims")
+    for shard in (target, source):
+        catch_up(shard)
+        assert full_syncs(shard.primary) == 1
+    assert contents(target.primary, keys) == contents(target.replica, keys) == before
+    target.primary.call("DEL", *keys)
+    for shard in (target, source):
+        mixed.promote(shard)
+    mixed.check(owner=target)
+    assert stored_keys(source.primary) == source.primary.call("DBSIZE")
+
+
+def test_a_move_uses_tls_needs_no_user_and_can_be_canceled(
+    mixed: Deployment, tmp_path: Path
+) -> None:
+    source, target = mixed.source.primary, mixed.target.primary
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    authority.issue_cert(HOST).private_key_and_cert_chain_pem.write_to_path(tmp_path / "node.pem")
+    files = {"ca-cert": "ca.pem", "cert": "node.pem", "key": "node.pem"}
+    tls = [word for name, file in files.items() for word in (f"tls-{name}-file", tmp_path / file)]
+    tls_port = free_cluster_port()
+    source.call("CONFIG", "SET", *map(str, tls), "tls-port", tls_port, "rdb-key-save-delay", 10**5)
+    target.call("CONFIG", "SET", *map(str, tls), "tls-replication", "yes")
+    source.call("ACL", "SETUSER", "default", "-cluster|syncslots")
+    before = stored_keys(target)
+    view = tmp_path / target.name / "nodes.conf"
+    wait_until(lambda: f"tls-port={tls_port}" in view.read_text(), LIMIT_S, "the port is known")
+
+    target.call("CLUSTER", "MIGRATION", "IMPORT", MOVED[0], MOVED[-1])
+    wait_until(lambda: stored_keys(mixed.target.replica) > before, LIMIT_S, "keys arrive")
+    assert source.call("CLIENT", "LIST").count(f"laddr={HOST}:{tls_port} ".encode()) == 2
+    assert target.call("CLUSTER", "MIGRATION", "CANCEL", "ALL") == 1
+    wait_until(lambda: stored_keys(mixed.target.replica) == before, LIMIT_S, "they are trimmed")
+    mixed.check(owner=mixed.source)
+
+    source.call("CONFIG", "SET", "rdb-key-save-delay", 0)
+    target.call("CLUSTER", "MIGRATION", "IMPORT", MOVED[0], MOVED[-1])
+    mixed.await_state("completed")
+    mixed.check(owner=mixed.target)

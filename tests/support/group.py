@@ -38,7 +38,7 @@ from pyredis.engine.sessions.session import Session
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.role import Replication
-from pyredis.server.assembly import DataKind, Ports, build_node, load_and_start
+from pyredis.server.assembly import DataKind, NodeKind, Ports, build_node, load_and_start
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.inmemory.files import MemoryFiles
 from tests.support import parse_reply, to_argv
@@ -155,12 +155,16 @@ class Member:
             MemoryFiles(),
             log=lambda level, text: self.log.append(text),
         )
-        self.node = build_node(DataKind(), config, ports)
+        self.node = build_node(self.kind(config), config, ports)
         self.engine = self.node.engine
         self.up = True
         self.batch(lambda: load_and_start(self.node))
         self.client = self.connect()
         self.group.settle()
+
+    def kind(self, config: Config) -> NodeKind[Any]:
+        """Return the kind of server to start with this configuration."""
+        return DataKind()
 
     def kill(self) -> None:
         """Simulate a crash: connections are closed and files remain."""

@@ -18,6 +18,7 @@ from pyredis.engine.context import Context
 from pyredis.engine.engine import Role, ServerMode
 from pyredis.engine.sessions.session import REPLY_ON, REPLY_SKIP
 from pyredis.node.context import NodeContext
+from pyredis.protocol.nodes import INTERNAL_USER
 from pyredis.protocol.resp import OK, PONG, Error, Reply, Simple, Wire, encode
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.protocol.specs.releases import Release
@@ -92,7 +93,9 @@ def auth(ctx: NodeContext, *credentials: bytes) -> Reply:
         if ctx.node.acl.default.nopass:
             raise Error(_NO_PASSWORD)
         credentials = (DEFAULT, *credentials)
-    if not ctx.node.enforcer.login(ctx.session, "AUTH", *credentials):
+    if credentials[0] == INTERNAL_USER:
+        ctx.node.login_internal(ctx.session, credentials[1])
+    elif not ctx.node.enforcer.login(ctx.session, "AUTH", *credentials):
         raise Error(_WRONG_PASSWORD)
     return OK
 

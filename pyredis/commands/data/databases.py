@@ -109,6 +109,8 @@ def flush(ctx: Context, dbs: Iterable[Database], *, lazy: bool) -> None:
 
     Clients with tracking enabled are told to invalidate their whole cache.
     """
+    for job in ctx.engine.on_flush:
+        job()
     for db in dbs:
         ctx.engine.watches.touch_all(db)
         ctx.ks.dirty += len(db.data)

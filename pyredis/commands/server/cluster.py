@@ -445,3 +445,50 @@ def slaves(ctx: Context, *arguments: bytes) -> Reply:
 def slots(ctx: Context) -> Reply:
     """Lists the ranges of hash slots, each with its nodes."""
     return _disabled()
+
+
+# Atomic slot migration
+
+
+@command(
+    "CLUSTER MIGRATION",
+    arity=-4,
+    flags=_CHANGES,
+    since="8.4.0",
+    complexity=_SLOT_RANGE_COST,
+    usage="subcommand=<import=IMPORT start-slot end-slot [start-slot end-slot ...] "
+    "| CANCEL cancel=<ID task-id:string | ALL> | STATUS status=<[ID task-id:string] | [ALL]>>",
+)
+def migration(ctx: Context, *arguments: bytes) -> Reply:
+    """Moves whole hash slots to this node, or shows or cancels such a move."""
+    return _disabled()
+
+
+@command(
+    "CLUSTER SYNCSLOTS",
+    arity=-3,
+    flags=_CHANGES,
+    tips="nondeterministic_output",
+    since="8.4.0",
+    complexity="O(1)",
+    usage="arg [arg ...]",
+    internal=True,
+)
+def syncslots(ctx: Context, *arguments: bytes) -> Reply:
+    """Used between nodes: carries the messages of an atomic slot migration."""
+    return _disabled()
+
+
+@command(
+    "TRIMSLOTS",
+    arity=-5,
+    flags="write",
+    group="server",
+    acl="keyspace dangerous",
+    since="8.4.0",
+    complexity="O(N) for a node with N keys. They are deleted in the background.",
+    usage="RANGES numranges startslot endslot [startslot endslot ...]",
+)
+def trimslots(ctx: Context, *arguments: bytes) -> Reply:
+    """Deletes the keys of hash slots that this node does not serve."""
+    return _disabled()

@@ -387,7 +387,8 @@ class Database:
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
-        return all_keys(self).scan(cursor, count)
+        cursor, page = all_keys(self).scan(cursor, count)
+        return cursor, self.ks.visible(page)
 
     def random_key(self, rng: Rng) -> bytes | None:
         """Return a uniformly random key, or None if there is none. The first use costs O(n).
@@ -395,6 +396,8 @@ class Database:
         Expired keys are passed over, and deleted if this server may. If it may not, and all keys
         have a TTL, the search might never end. As in Redis, it then returns the 100th expired key.
         """
+        if self.ks.hidden_slots:
+            return self._random_visible_key(rng)
         tries_left = _RANDOM_KEY_TRIES
         while True:
             key = all_keys(self).sample(rng)
@@ -405,11 +408,20 @@ class Database:
                 if not tries_left:
                     return key
 
+    def _random_visible_key(self, rng: Rng) -> bytes | None:
+        """Return a random key that is neither hidden nor expired. O(n) if such keys are rare."""
+        for key in self.ks.visible(all_keys(self).sample_many(rng, _RANDOM_KEY_TRIES)):
+            if not self.is_expired(key):
+                return key
+        keys = self.live_keys()
+        return rng.choice(keys) if keys else None
+
     def live_keys(self) -> list[bytes]:
-        """Return a new list of all keys that are not expired. O(n)."""
+        """Return a new list of all keys that are neither expired nor in a hidden slot. O(n)."""
+        keys = self.ks.visible(list(self.data))
         if not self.expires or self.ks.ignore_expiry or self.ks.shows_expired:
-            return list(self.data)
-        return [key for key in self.data if not self.is_expired(key)]
+            return keys
+        return [key for key in keys if not self.is_expired(key)]
 
     # The database as a whole
 
@@ -490,7 +502,8 @@ class Database:
             if type(value) is Hash and value.deadlines:
                 next_ms = value.deadlines.next_ms()
                 assert next_ms is not None
-                assert self.field_deadlines.when[key] <= next_ms, "field TTLs are not scheduled"
+                due_ms = max(next_ms, self.ks.now_ms)  # The cycle postpones a hidden hash.
+                assert self.field_deadlines.when[key] <= due_ms, "field TTLs are not scheduled"
 
 
 def _as_bytes(value: Value | None) -> bytes | bytearray | None:

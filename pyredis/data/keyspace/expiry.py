@@ -153,6 +153,9 @@ class ActiveExpire:
         ttls_ms = []  # of the keys that stay
         for key in expiring_keys(db).next_page(page_keys):
             if db.is_expired(key):
+                if self.ks.hidden_slots and self.ks.in_hidden_slot(key):
+                    ttls_ms.append(0)  # The node that serves the key may have extended its TTL.
+                    continue
                 db.delete_expired(key)
                 self.close_unit()
                 deleted += 1
@@ -188,6 +191,9 @@ class ActiveExpire:
 
     def _expire_fields_of_hash(self, db: Database, key: bytes, passed_ms: int, limit: int) -> int:
         """Delete a page of a hash's expired fields, at most ``limit``, and return their number."""
+        if self.ks.hidden_slots and self.ks.in_hidden_slot(key):
+            db.field_deadlines.set(key, passed_ms + 1)  # The next cycle looks at it again.
+            return 0
         value = db.data[key]
         fields = value.deadlines.due(passed_ms, min(limit, PAGE_FIELDS))
         db.track_field_expiry(key, value)  # registers the hash again, for its remaining fields
@@ -219,7 +225,7 @@ class ActiveExpire:
             return
         for db in self.ks.dbs:
             due = [(when_ms, key) for key, when_ms in db.expires.items() if db.is_expired(key)]
-            for _, key in sorted(due):
+            for key in self.ks.visible([key for _, key in sorted(due)]):
                 if db.is_expired(key):  # a client woken by an earlier deletion may have changed it
                     db.delete_expired(key)
                     self.expired_keys += 1

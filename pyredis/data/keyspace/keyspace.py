@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.data.keyspace import indexes
 from pyredis.data.keyspace.database import Database, Value
 from pyredis.data.keyspace.unit import Argv, FeedKind, Unit
+from pyredis.protocol.hash_slots import slot_of
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
@@ -37,6 +38,7 @@ class Keyspace:
         "has_feeds",
         "headroom_bytes",
         "hidden",
+        "hidden_slots",
         "hits",
         "ignore_expiry",
         "ignored",
@@ -91,6 +93,9 @@ class Keyspace:
         self.is_writable_replica = False
         # Has a writable replica delete a key by itself, at a Unix time in ms.
         self.expire_locally: Callable[[Database, bytes, int], None] = lambda db, key, when_ms: None
+
+        # In a cluster: the bitmap of the hash slots whose keys are stored, but are not served.
+        self.hidden_slots = 0
 
         # Raft
         self.is_raft_leader = False
@@ -221,6 +226,20 @@ class Keyspace:
         the command with a key that the leader did not see.
         """
         return self.may_expire or self.is_raft_leader
+
+    def in_hidden_slot(self, key: bytes) -> bool:
+        """Return whether a key is in one of ``hidden_slots``.
+
+        Such a key is not listed, does not expire, and is not evicted. Lookups need no such test,
+        because the cluster redirects every command that names the key.
+        """
+        return bool(self.hidden_slots >> slot_of(key) & 1)
+
+    def visible(self, keys: list[bytes]) -> list[bytes]:
+        """Return those of ``keys`` that are not in a hidden slot. O(1) if no slot is hidden."""
+        if not self.hidden_slots:
+            return keys
+        return [key for key in keys if not self.in_hidden_slot(key)]
 
     def note_hidden(self, db: Database, key: bytes) -> None:
         """Record that a key, or a field of it, was treated as expired but was not deleted.

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
 
 POOL_MAX: Final = 16
+_HIDDEN_DRAWS_MAX: Final = 200  # After so many keys of hidden slots, no other is assumed to exist.
 
 _BY_RANK: Final = itemgetter(0)
 
@@ -69,6 +70,8 @@ class Sampler:
             return self._random_victim(dbs)
         while True:  # a second round is needed if all candidates in the pool were outdated
             self._fill_pool(dbs, samples)
+            if not self.pool:
+                return None
             while self.pool:
                 rank, db, key = self.pool.pop(0)  # It may have been deleted or used since its draw.
                 if key in self._eligible_keys(db) and self._rank(db, key) <= rank:
@@ -82,16 +85,23 @@ class Sampler:
         self.pool.sort(key=_BY_RANK)
         del self.pool[POOL_MAX:]
 
-    def _random_victim(self, dbs: list[Database]) -> tuple[Database, bytes]:
+    def _random_victim(self, dbs: list[Database]) -> tuple[Database, bytes] | None:
         """Return a random key of the database whose turn it is."""
         db = next((each for each in dbs if each.index > self._last_db_index), dbs[0])
         self._last_db_index = db.index
-        [key] = self._draw(db, 1)
-        return db, key
+        keys = self._draw(db, 1)
+        return (db, keys[0]) if keys else None
 
     def _draw(self, db: Database, count: int) -> list[bytes]:
+        """Return up to ``count`` random eligible keys, none of which is in a hidden slot."""
+        ks = self._ks
         index = expiring_keys(db) if self._is_volatile else all_keys(db)
-        return index.draw(self._ks.rng, count)
+        if not ks.hidden_slots:
+            return index.draw(ks.rng, count)
+        # A candidate's slot may have been hidden since its draw.
+        self.pool = [each for each in self.pool if not ks.in_hidden_slot(each[2])]
+        keys = ks.visible(index.draw(ks.rng, count))
+        return keys or ks.visible(index.draw(ks.rng, _HIDDEN_DRAWS_MAX))[:count]
 
     def _eligible_keys(self, db: Database) -> dict[bytes, Any]:
         """Return the table of the keys that the policy allows to evict from a database."""

@@ -194,7 +194,7 @@ class Session:
         self.authenticated = True
         self.trusted = False  # the primary or the AOF loader: its commands were already accepted
         self.restricted: Gate | None = None  # the ACL check of a user with limited permissions
-        self.peer_gate: Gate | None = None  # confines a trusted Raft peer to its own commands
+        self.peer_gate: Gate | None = None  # confines another node to its protocol's commands
         self.resp3 = False
         self.db = db
         self.reader = RequestReader()
@@ -321,7 +321,7 @@ class Session:
 
     @property
     def is_node(self) -> bool:
-        """Whether the client is a replica, a member of our Raft group, or a Sentinel."""
+        """Whether the client is a replica, a node of our Raft group or cluster, or a Sentinel."""
         # Only its name sets a Sentinel apart. Redis and Valkey use the same prefix as we do.
         is_sentinel = self.name.startswith(b"sentinel-")
         return is_sentinel or self.replica is not None or self.peer_gate is not None

@@ -106,4 +106,4 @@ def find(db: Database, matchers: Sequence[Matcher]) -> list[bytes]:
     if not isinstance(index, LabelIndex):
         index = LabelIndex(db.data)
         set_value_index(db, index)
-    return sorted(key for key in index.search(matchers) if not db.is_expired(key))
+    return sorted(key for key in db.ks.visible(index.search(matchers)) if not db.is_expired(key))

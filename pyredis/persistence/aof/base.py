@@ -52,9 +52,7 @@ def _chunks(saver: Saver, report: Report, copy: Snapshot | None) -> Iterator[byt
         nonlocal keys
         keys += count
 
-    keyspace = copy.keyspace if copy else saver.engine.ks
-    texts = copy.functions if copy else saver.functions.texts()
-    indexes = copy.indexes if copy else saver.indexes.saved()
+    keyspace, texts, indexes, _ = copy or saver.snapshot()
     time_s = keyspace.now_ms // 1000 if config.aof_timestamp_enabled else 0
     for chunk in aof_commands.write(keyspace.dbs, texts, time_s, on_keys, indexes):
         yield chunk

@@ -49,7 +49,7 @@ class OutgoingSnapshots:
         is_delayed = config.repl_diskless_sync_delay or self._diskless.started_recently()
         if self._child.purpose == "rdb":  # A child process is writing an RDB file.
             self._join_running_snapshot(replica)
-        elif self._diskless.running:
+        elif self._child.has_stream:
             log(
                 "notice",
                 "The replica waits for the next snapshot, since the current one is diskless.",
@@ -90,7 +90,7 @@ class OutgoingSnapshots:
     def start_if_due(self) -> None:
         """Start a snapshot for waiting replicas, unless a child process runs or a delay applies."""
         waiting = self._primary.in_phase(Phase.WAIT_START)
-        if not waiting or self._child.purpose or self._diskless.running:
+        if not waiting or self._child.purpose or self._child.has_stream:
             return
         # One snapshot serves all replicas that want the same parts of the data as the first.
         waiting = [each for each in waiting if each.snapshot_parts == waiting[0].snapshot_parts]

@@ -153,7 +153,7 @@ def _drop_with_documents(ctx: DataContext, name: bytes) -> Reply | Block:
     catalog = catalog_of(ctx)
     if block := catalog.wait_for(ctx, name):
         return block
-    keys = list(catalog.find(name) or ())
+    keys = ctx.ks.visible(list(catalog.find(name) or ()))
     check_deletable(ctx, keys)
     _drop(ctx, name)
     # A replica may not have finished its own index, so it is told which keys to delete.

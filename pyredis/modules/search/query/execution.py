@@ -107,6 +107,7 @@ def run_query(
     index.query_count += 1
 
     candidates: Documents = index.entries.keys()
-    if options.keys is not None:
-        candidates = {index.ids[key] for key in options.keys if key in index}
+    if options.keys is not None or ctx.ks.hidden_slots:
+        keys = list(index if options.keys is None else options.keys)
+        candidates = {index.ids[key] for key in ctx.ks.visible(keys) if key in index}
     return Result(scope, root, planner.distances, root.select(candidates))

@@ -1,4 +1,4 @@
-"""A replica applies what a Redis primary sends while it moves slots; clients get an error.
+"""A replica applies what its primary sends while it moves whole slots.
 
 The commands are as Redis 8.8 sends them. ``tests/compat/test_slot_migration.py`` runs it for real.
 """
@@ -14,7 +14,7 @@ from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.rules import roles
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient
-from tests.support.cluster_node import add_known_node, make_node, record_stream, serving
+from tests.support.cluster_node import add_known_node, make_node, record_stream
 
 SLOT = slot_of(b"b")
 
@@ -57,26 +57,6 @@ def task(progress: str) -> bytes:
 
 
 @pytest.mark.parametrize(
-    "words",
-    [
-        "CLUSTER MIGRATION",
-        "CLUSTER MIGRATION IMPORT 0 100",
-        "CLUSTER MIGRATION STATUS ALL",
-        "CLUSTER SYNCSLOTS CONF SLOT-INFO 1:1:0",
-        "TRIMSLOTS",
-        "TRIMSLOTS RANGES 1 0 16383",
-    ],
-)
-def test_a_client_is_told_to_reshard(words: str) -> None:
-    client = EngineClient(*serving())
-    client("SET", "b", 1)
-    assert client(*words.split()) == (
-        b"ERR Atomic slot migration is not supported. Move slots with 'pyredis cluster reshard'."
-    )
-    assert client("DBSIZE") == 1
-
-
-@pytest.mark.parametrize(
     ("first", "last", "left"),
     [(SLOT, SLOT, b"a"), (6, SLOT - 1, b"ab"), (SLOT + 1, 16383, b"b"), (6, 16383, b"")],
 )
@@ -94,6 +74,7 @@ def test_trimslots_reaches_the_append_only_file_and_can_be_loaded_from_it() -> N
     replica.stream("SET", "b", 1)
     replica.report("import:connecting")
     replica.stream.session.from_primary = False  # as the loader of the file
+    replica.node.engine.loading = True
     assert (replica.stream(*words), replica.keys) == (b"OK", b"a")
     assert replica.cluster.transit_slots >> SLOT & 1, "an old TRIMSLOTS ends no later import"
 
@@ -144,8 +125,8 @@ def test_a_promoted_replica_deletes_what_its_primary_had_yet_to_trim(
     assert replica.keys == b"ab"
     written = record_stream(replica.node)
     replica.promote()
-    assert (replica.keys, replica.cluster.transit_slots) == (left, 0)
-    assert b"".join(written) == (encode_command((b"UNLINK", b"b")) if left == b"a" else b"")
+    assert (replica.keys, replica.node.engine.ks.hidden_slots) == (left, 0)
+    assert (b"TRIMSLOTS" in b"".join(written)) == (left == b"a")
 
 
 def test_a_promoted_replica_keeps_the_slots_that_have_not_left() -> None:
@@ -192,9 +173,11 @@ def test_an_unfinished_import_is_remembered_across_a_restart() -> None:
     assert restarted.transit_slots == 0b111 << 7 | 1 << SLOT
 
 
-def test_the_task_of_an_earlier_primary_is_forgotten() -> None:
+def test_a_new_primary_leaves_only_the_foreign_keys_in_transit() -> None:
     replica = Replica()
     replica.report("import:connecting")
+    roles.become_replica(replica.cluster, add_known_node(replica.node, "c"))
+    assert replica.cluster.transit_slots == 1 << SLOT
     roles.become_replica(replica.cluster, replica.other)
     assert not replica.cluster.transit_slots
 

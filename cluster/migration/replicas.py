@@ -1,0 +1,75 @@
+"""What the replicas of the source and of the target learn about a migration.
+
+The replication streams of the two primaries contain:
+
+    target                                     source
+    ASM-TASK ...:import:connecting:0-99        ASM-TASK ...:migrate:wait-rdbchannel:0-99
+    the keys, and then the writes to them
+    ASM-TASK ...:import:completed:0-99         ASM-TASK ...:migrate:completed:0-99
+                                               TRIMSLOTS RANGES 1 0 99
+
+After a failed or canceled attempt the last state is ``failed``, and TRIMSLOTS is in the stream of
+the target. ASM-TASK is an option of CLUSTER SYNCSLOTS CONF. A snapshot has the same text in an
+auxiliary field. Append-only files get the keys and TRIMSLOTS only.
+
+A primary may die before it has sent TRIMSLOTS. So a replica remembers the slots for which that may
+be due (``Cluster.transit_slots``), and hides those that its shard does not own. If it is promoted,
+it trims them. It does not resume the task.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.cluster.model import messages
+from pyredis.cluster.model.slots import parse, without
+from pyredis.protocol.resp import encode_command
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from pyredis.cluster.model.nodes import KnownNode
+    from pyredis.cluster.model.view import Cluster
+
+AUX_FIELD: Final = "cluster-asm-task"
+
+
+def report_command(report: bytes) -> bytes:
+    """Return the command for the replication stream that carries a task's report."""
+    return encode_command((b"CLUSTER", b"SYNCSLOTS", b"CONF", b"ASM-TASK", report))
+
+
+def find_unfit_replica(cluster: Cluster) -> KnownNode | None:
+    """Return one of our replicas that would ignore TRIMSLOTS, or None if none is known to.
+
+    These are Valkey and Redis 7. On the bus, they differ in that they have no internal secret.
+    """
+    for node in cluster.replicas(cluster.myself):
+        if node.header is None or node.is_pyredis:
+            continue
+        has_secret = any(map(messages.is_internal_secret, node.ping_extensions))
+        # A node that has just joined sends no ping extensions yet.
+        if not node.supports_extensions or (node.ping_extensions and not has_secret):
+            return node
+    return None
+
+
+def on_snapshot(cluster: Cluster, aux: Mapping[bytes, bytes]) -> None:
+    """Take the primary's task, if any, from the auxiliary fields of its snapshot."""
+    cluster.set_transit(0)
+    if report := aux.get(AUX_FIELD.encode()):
+        try:
+            on_report(cluster, report)
+        except ValueError:
+            cluster.log("warning", f"Cannot read the slot migration of the primary: {report!r}")
+
+
+def on_report(cluster: Cluster, report: bytes) -> None:
+    """Apply ``id:source:target:operation:state:slots``. Raises ValueError."""
+    _, _, _, operation, state, ranges = report.decode().split(":")
+    slots = doubtful = parse(ranges)
+    if state in ("completed", "failed"):
+        stay_here = state == ("completed" if operation == "import" else "failed")
+        # An empty slot may be left out of TRIMSLOTS, and may later be imported key by key.
+        doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()
+    cluster.set_transit(without(cluster.transit_slots, slots) | doubtful)

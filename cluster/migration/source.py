@@ -1,0 +1,197 @@
+"""The state machine of the node that gives slots away. It has no sockets, clock or dataset.
+
+    none --SYNC--> wait-rdbchannel --RDBCHANNEL--> wait-bgsave-start --a child process is free-->
+        send-bulk-and-stream --the snapshot is sent--> send-stream
+    send-bulk-and-stream, send-stream --an ACK with a small lag--> handoff
+    handoff --all writes and STREAM-EOF are sent--> stream-eof --the target's claim--> completed
+    any attempt --lost, timed out--> failed --the target's next SYNC--> wait-rdbchannel
+    any state --CANCEL, a flush, a pause, a new role, another node's claim--> canceled
+
+``target.py`` describes the messages. The source answers them like the primary of a new replica: a
+child process sends the keys of the slots, and every later write to them is added to a *stream*.
+The source goes on serving the slots, and an attempt that fails changes nothing here.
+
+The *handoff* moves the ownership. While clients write, the target can never have the last write, so
+the source must pause them. It waits until the target lags by no more than
+``cluster-slot-migration-handoff-max-lag-bytes``, which keeps the pause short. As in Redis, the
+pause applies to the writes to all slots, and reads go on. It ends when the target's claim arrives
+on the cluster bus. The waiting clients then get MOVED, and the source deletes its keys.
+
+If no claim arrives, the source cannot tell whether the target is dead or only slow. Waiting for
+ever would turn the failure of one node into an outage of another. So the source resumes its writes
+after ``cluster-slot-migration-write-pause-timeout``. If the target was only slow, its claim still
+wins, and the writes since the end of the pause are lost. The same holds if the task is canceled
+here after STREAM-EOF.
+
+Redis: ``clusterSyncSlotsCommand``, ``asmCron``.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.base.interfaces.machine import Tick
+from pyredis.base.timers import NEVER
+from pyredis.cluster.migration.outcomes import (
+    Channel,
+    EndStream,
+    HandoffStarted,
+    MigrationCompleted,
+    MigrationStarted,
+    Outcome,
+    PauseForHandoff,
+    StartSnapshot,
+    TellReplicas,
+)
+from pyredis.cluster.migration.task import State, Task
+from pyredis.cluster.model.slots import without
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.machine import Event
+    from pyredis.cluster.model.view import Cluster
+
+CHILD_POLL_MS: Final = 100  # how often to ask for the child process while another job has it
+
+TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
+    State.NONE: (State.WAIT_RDBCHANNEL,),
+    State.WAIT_RDBCHANNEL: (State.WAIT_BGSAVE_START,),
+    State.WAIT_BGSAVE_START: (State.SEND_BULK_AND_STREAM,),
+    State.SEND_BULK_AND_STREAM: (State.SEND_STREAM, State.HANDOFF),
+    State.SEND_STREAM: (State.HANDOFF,),
+    State.HANDOFF: (State.STREAM_EOF,),
+    State.STREAM_EOF: (State.COMPLETED,),
+    State.FAILED: (State.WAIT_RDBCHANNEL,),
+}
+"""The normal successors of each state. In addition, FAILED and CANCELED may follow any of them."""
+
+_STREAMING: Final = (State.SEND_BULK_AND_STREAM, State.SEND_STREAM)
+_PAUSED: Final = (State.HANDOFF, State.STREAM_EOF)
+
+
+class Source(Task):
+    """The state machine of the source. Its connections are sessions, so it has no links."""
+
+    operation = "migrate"
+    transitions = TRANSITIONS
+
+    def __init__(self, cluster: Cluster, task_id: str, moving: int, target_id: str) -> None:
+        """Create the task for the slots ``moving``. ``on_sync`` begins its first attempt."""
+        super().__init__(cluster, task_id, moving, cluster.myself.id, target_id)
+        self.started_ms = self.created_ms
+        self.stream_bytes = 0  # the size of the writes so far; ``outgoing.py`` adds to it
+        self._poll_ms = 0  # when to try to start the snapshot
+        self._snapshot_ms = 0  # when it started
+        self._catch_up_by_ms = NEVER  # when to give up on a target that does not catch up
+        self._paused_ms = 0  # when the handoff began
+
+    def deadline(self) -> int | None:
+        """Return the time at which the next ``Tick`` is due, or None if no timer runs."""
+        if not self.is_running:
+            return None
+        if self.state is State.WAIT_BGSAVE_START:
+            return self._poll_ms
+        if self.state in _PAUSED:
+            return self._paused_ms + self.settings.cluster_slot_migration_write_pause_timeout
+        return min(self._timeout_at_ms(), self._catch_up_by_ms)
+
+    def step(self, now_ms: int, event: Event) -> list[Outcome]:
+        """Process a ``Tick``. Other events are left over from the links of an earlier import."""
+        deadline_ms = self.deadline()
+        if deadline_ms is not None and deadline_ms <= now_ms and isinstance(event, Tick):
+            self._on_deadline(now_ms)
+        return self._take_outcomes()
+
+    def _on_deadline(self, now_ms: int) -> None:
+        """Do what ``deadline`` has been waiting for."""
+        if self.state is State.WAIT_BGSAVE_START:
+            self._poll_ms = now_ms + CHILD_POLL_MS
+            self._out.append(StartSnapshot())
+        elif self.state in _PAUSED:
+            self._fail(now_ms, "Write pause timeout: the target has not claimed the slots")
+        elif now_ms >= self._catch_up_by_ms:
+            self._fail(now_ms, "Sync buffer drain timeout: the target does not catch up")
+        else:
+            channel = Channel.MAIN if self.state is State.SEND_STREAM else Channel.SNAPSHOT
+            self._fail(now_ms, f"{channel.value} - Connection timeout")
+
+    # The snapshot
+
+    def on_sync(self, now_ms: int) -> list[Outcome]:
+        """Begin an attempt, because the target has sent SYNC."""
+        if self.state is State.FAILED:
+            self.retries += 1
+        self._set_state(State.WAIT_RDBCHANNEL)
+        self.stream_bytes = 0
+        self._catch_up_by_ms = NEVER
+        self._last_io_ms = now_ms
+        return [MigrationStarted(*self._identity(), self.retries), TellReplicas(self.report())]
+
+    def on_snapshot_requested(self, now_ms: int) -> None:
+        """Handle RDBCHANNEL: have the next ``Tick`` try to start the snapshot."""
+        self._set_state(State.WAIT_BGSAVE_START)
+        self._poll_ms = now_ms
+
+    def on_snapshot_started(self, now_ms: int) -> None:
+        """Note that the child process runs, and that all later writes go to the stream."""
+        self._set_state(State.SEND_BULK_AND_STREAM)
+        self._snapshot_ms = self._last_io_ms = now_ms
+
+    def on_snapshot_progress(self, now_ms: int, *, is_end: bool) -> None:
+        """Note that a piece of the snapshot has been sent, or that no more will be."""
+        self._last_io_ms = now_ms
+        if is_end and self.state is State.SEND_BULK_AND_STREAM:
+            self._set_state(State.SEND_STREAM)
+
+    # The handoff
+
+    def on_ack(self, now_ms: int, target_state: State, applied_bytes: int) -> list[Outcome]:
+        """Handle ACK: begin the handoff if the target has applied nearly all of the stream."""
+        if self.state not in _STREAMING:
+            return []
+        self._last_io_ms = now_ms
+        lag_bytes = self.stream_bytes - applied_bytes
+        lag_max_bytes = self.settings.cluster_slot_migration_handoff_max_lag_bytes
+        if lag_bytes <= lag_max_bytes:
+            self._out.append(HandoffStarted(*self._identity(), lag_bytes, lag_max_bytes))
+            self._begin_handoff(now_ms)
+        elif target_state is State.WAIT_STREAM_EOF and self._catch_up_by_ms == NEVER:
+            # The target has emptied its buffer, but clients may write faster than it follows.
+            timeout_ms = self.settings.cluster_slot_migration_sync_buffer_drain_timeout
+            self._catch_up_by_ms = now_ms + max(timeout_ms, 2 * (now_ms - self._snapshot_ms))
+        return self._take_outcomes()
+
+    def _begin_handoff(self, now_ms: int) -> None:
+        self._set_state(State.HANDOFF)
+        self._paused_ms = now_ms
+        self._pause_writes()
+        self._out.append(EndStream())
+
+    def _pause_writes(self) -> None:
+        # A write that we accepted after STREAM-EOF would never reach the target.
+        self._out.append(PauseForHandoff())
+
+    def on_stream_ended(self) -> None:
+        """Note that STREAM-EOF is on its way. From now on, the target may claim the slots."""
+        self._set_state(State.STREAM_EOF)
+
+    def on_connection_lost(self, now_ms: int, channel: Channel) -> list[Outcome]:
+        """Handle the loss of a connection that this attempt still needs."""
+        # After STREAM-EOF the target closes the connection and claims the slots, in any order.
+        if self.state is not State.STREAM_EOF:
+            self._fail(now_ms, f"{channel.value} - Connection is closed")
+        return self._take_outcomes()
+
+    def on_view_changed(self, now_ms: int) -> list[Outcome]:
+        """Complete the task if the target owns the slots now. Cancel it if it cannot go on."""
+        myself, target = self.cluster.myself, self.cluster.nodes.get(self.target_id)
+        if target is None:
+            self._cancel(now_ms, "node deleted")
+        elif self.state is State.STREAM_EOF and not without(self.slots, target.slots):
+            self.write_pause_ms = now_ms - self._paused_ms
+            self._complete()
+            epoch = target.config_epoch
+            self._out.append(MigrationCompleted(*self._identity(), epoch, self.write_pause_ms))
+        elif without(self.slots, myself.slots):
+            cause = "switching to replica" if myself.is_replica else "slots configuration updated"
+            self._cancel(now_ms, cause)
+        return self._take_outcomes()
