@@ -115,7 +115,7 @@ def for_resp3(reply: Any) -> Any:
     if kind is dict:
         return {b"map": {_map_key(key): for_resp3(value) for key, value in reply.items()}}
     if kind is SetReply:
-        return {b"set": {for_resp3(item): True for item in reply}}
+        return {b"set": {_as_key(for_resp3(item)): True for item in reply}}
     if kind is Scored:
         return [[member, {b"double": score}] for score, member in reply.entries]
     if kind is float:
@@ -140,6 +140,19 @@ def _for_either(reply: object) -> bytes | dict[bytes, bytes]:
     if isinstance(reply, Error):
         return {b"err": reply.text}
     raise TypeError("an encoded reply cannot be converted to a Lua value")
+
+
+class _KeyTable(dict[Any, Any]):
+    """A table that is the key of another one. As in Lua, its identity is what counts."""
+
+    __hash__ = object.__hash__  # type: ignore[assignment]
+
+
+def _as_key(value: Any) -> Any:
+    """Make a converted member of a set hashable. Those of COMMAND INFO are tables."""
+    if type(value) is list:
+        return _KeyTable(enumerate(value, 1))
+    return _KeyTable(value) if type(value) is dict else value
 
 
 def _map_key(key: Reply) -> Any:

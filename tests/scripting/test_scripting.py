@@ -150,6 +150,19 @@ def test_database_and_protocol_are_local_to_a_script(client: EngineClient) -> No
     assert client("GET", "k") == b"v"
 
 
+def test_the_members_of_a_set_can_be_tables(both: DifferentialClient) -> None:
+    script = """
+        redis.setresp(3)
+        local flags = {}
+        for flag in pairs(redis.call('COMMAND', 'INFO', 'GET')[1][3].set) do
+            table.insert(flags, flag.ok)
+        end
+        table.sort(flags)
+        return flags
+    """
+    assert both("EVAL", script, 0) == [b"fast", b"readonly"]
+
+
 def test_script_statistics_match_redis(both: DifferentialClient) -> None:
     both("SET", "a", "b")
     both("CONFIG", "RESETSTAT")
