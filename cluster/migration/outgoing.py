@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.migration import snapshot
 from pyredis.cluster.migration.outcomes import Channel
+from pyredis.cluster.migration.source import SNAPSHOT_FAILED
 from pyredis.cluster.migration.task import State
 from pyredis.cluster.model.slots import contains, slot_of
 from pyredis.persistence.loading import key_delay_us
@@ -53,6 +54,7 @@ class Outgoing:
         self._reader = RequestReader()
         self._has_child = False  # Our child process has not been seen to exit.
         self._has_pipe = False
+        self._tail = b""  # the last bytes of the snapshot so far
         self.main = main
         self._snapshot: Session | None = None
         self._adopt(main, Phase.ONLINE)
@@ -168,11 +170,15 @@ class Outgoing:
         if data is None:
             child.watch_stream(self._forward_snapshot)
             return
+        if not data and self._tail != snapshot.END:
+            reason = f"{SNAPSHOT_FAILED}: the child process has ended early"
+            self._perform(self._task.fail(engine.monotonic_ms, reason))
+            return
         self._task.on_snapshot_progress(engine.monotonic_ms, is_end=not data)
         if data:
+            self._tail = (self._tail + data)[-len(snapshot.END) :]
             engine.push(session, data)
         else:
-            # If the child has failed, the target misses SNAPSHOT-EOF, and so fails the attempt.
             self._close_pipe()
             engine.close(session)
 

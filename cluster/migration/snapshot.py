@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
 
 RESTORE_ELEMENTS_MAX: Final = 512
+END: Final = encode_command((b"CLUSTER", b"SYNCSLOTS", b"SNAPSHOT-EOF"))
 
 
 def commands(
@@ -50,4 +51,4 @@ def commands(
             if deadline_ms is not None:
                 yield encode_command((b"PEXPIREAT", key, b"%d" % deadline_ms))
         on_key()
-    yield encode_command((b"CLUSTER", b"SYNCSLOTS", b"SNAPSHOT-EOF"))
+    yield END

@@ -43,7 +43,7 @@ from pyredis.cluster.migration.outcomes import (
     StartSnapshot,
     TellReplicas,
 )
-from pyredis.cluster.migration.task import State, Task
+from pyredis.cluster.migration.task import SnapshotState, State, Task
 from pyredis.cluster.model.slots import without
 
 if TYPE_CHECKING:
@@ -51,6 +51,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 CHILD_POLL_MS: Final = 100  # how often to ask for the child process while another job has it
+SNAPSHOT_FAILED: Final = f"{Channel.SNAPSHOT.value} - Failed to send slots snapshot"
 
 TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
     State.NONE: (State.WAIT_RDBCHANNEL,),
@@ -110,6 +111,8 @@ class Source(Task):
             self._fail(now_ms, "Write pause timeout: the target has not claimed the slots")
         elif now_ms >= self._catch_up_by_ms:
             self._fail(now_ms, "Sync buffer drain timeout: the target does not catch up")
+        elif self.state is State.SEND_BULK_AND_STREAM:
+            self._fail(now_ms, f"{SNAPSHOT_FAILED}: timeout")
         else:
             channel = Channel.MAIN if self.state is State.SEND_STREAM else Channel.SNAPSHOT
             self._fail(now_ms, f"{channel.value} - Connection timeout")
@@ -129,18 +132,22 @@ class Source(Task):
     def on_snapshot_requested(self, now_ms: int) -> None:
         """Handle RDBCHANNEL: have the next ``Tick`` try to start the snapshot."""
         self._set_state(State.WAIT_BGSAVE_START)
+        self.snapshot_state = SnapshotState.WAIT_BGSAVE_START
         self._poll_ms = now_ms
 
     def on_snapshot_started(self, now_ms: int) -> None:
         """Note that the child process runs, and that all later writes go to the stream."""
         self._set_state(State.SEND_BULK_AND_STREAM)
+        self.snapshot_state = SnapshotState.TRANSFER
         self._snapshot_ms = self._last_io_ms = now_ms
 
     def on_snapshot_progress(self, now_ms: int, *, is_end: bool) -> None:
         """Note that a piece of the snapshot has been sent, or that no more will be."""
         self._last_io_ms = now_ms
-        if is_end and self.state is State.SEND_BULK_AND_STREAM:
-            self._set_state(State.SEND_STREAM)
+        if is_end:
+            self.snapshot_state = SnapshotState.COMPLETED
+            if self.state is State.SEND_BULK_AND_STREAM:
+                self._set_state(State.SEND_STREAM)
 
     # The handoff
 

@@ -59,7 +59,7 @@ from pyredis.cluster.migration.outcomes import (
     TellReplicas,
     Trim,
 )
-from pyredis.cluster.migration.task import State, Task, find_source
+from pyredis.cluster.migration.task import SnapshotState, State, Task, find_source
 from pyredis.cluster.model.slots import ranges, without
 from pyredis.protocol.nodes import INTERNAL_USER
 from pyredis.protocol.resp import Error, encode_command
@@ -126,7 +126,6 @@ class Target(Task):
     def _reset_attempt(self) -> None:
         self._channels: dict[int, Channel] = {}  # by the number of each open link
         self._line = b""  # an incomplete reply. Only one channel waits for a reply at a time.
-        self._has_requested_snapshot = False
         self._buffer: deque[bytes] = deque()  # the writes that cannot be applied yet
         self.buffered_bytes = 0
         self._is_held = False  # the main channel is not being read
@@ -252,6 +251,8 @@ class Target(Task):
         self._out.append(Send(self._link(channel), encode_command(login)))
         if channel is Channel.MAIN:
             self._set_state(State.AUTH_REPLY)
+        else:
+            self.snapshot_state = SnapshotState.AUTH_REPLY
 
     def _on_data(self, now_ms: int, channel: Channel, data: bytes) -> None:
         """Process input. One read can hold a reply of the handshake, and what follows it."""
@@ -276,7 +277,7 @@ class Target(Task):
         return rest
 
     def _on_reply(self, now_ms: int, channel: Channel, reply: bytes) -> None:
-        state = self.state
+        state, snapshot_state = self.state, self.snapshot_state
         if state is State.AUTH_REPLY and reply == b"+OK":
             self._send(Channel.MAIN, b"CONF", b"NODE-ID", self.target_id.encode())
             self._set_state(State.HANDSHAKE_REPLY)
@@ -287,12 +288,14 @@ class Target(Task):
             self._set_state(State.SEND_SYNCSLOTS)
         elif state is State.SYNCSLOTS_REPLY and reply == b"+RDBCHANNELSYNCSLOTS":
             self._set_state(State.INIT_RDBCHANNEL)
+            self.snapshot_state = SnapshotState.CONNECTING
             self._connect(now_ms, Channel.SNAPSHOT)
-        elif channel is Channel.SNAPSHOT and not self._has_requested_snapshot and reply == b"+OK":
+        elif snapshot_state is SnapshotState.AUTH_REPLY and reply == b"+OK":
             self._send(Channel.SNAPSHOT, b"RDBCHANNEL", self.id.encode())
-            self._has_requested_snapshot = True
-        elif self._has_requested_snapshot and reply == b"+SLOTSSNAPSHOT":
+            self.snapshot_state = SnapshotState.RDBCHANNEL_REPLY
+        elif snapshot_state is SnapshotState.RDBCHANNEL_REPLY and reply == b"+SLOTSSNAPSHOT":
             self._set_state(State.ACCUMULATE_BUFFER)
+            self.snapshot_state = SnapshotState.TRANSFER
         else:
             text = reply.decode("utf-8", "replace")
             self._fail(now_ms, f"{channel.value} - Error reply from the source: {text}")
@@ -323,6 +326,7 @@ class Target(Task):
         self._out += [Close(link), SnapshotApplied(*self._identity(), self.buffered_bytes)]
         self._hold()  # Otherwise a busy source could refill the buffer as fast as we empty it.
         self._set_state(State.STREAMING_BUFFER)
+        self.snapshot_state = SnapshotState.COMPLETED
 
     def _apply_next_piece(self, now_ms: int) -> None:
         if self._buffer:

@@ -55,6 +55,18 @@ class State(Enum):
     CANCELED = "canceled"
 
 
+class SnapshotState(Enum):
+    """The state of the snapshot channel. The values are Redis' names, which error texts show."""
+
+    NONE = "none"
+    CONNECTING = "connecting"  # on the target
+    AUTH_REPLY = "auth-reply"  # on the target
+    RDBCHANNEL_REPLY = "rdbchannel-reply"  # on the target
+    WAIT_BGSAVE_START = "wait-bgsave-start"  # on the source
+    TRANSFER = "rdbchannel-transfer"
+    COMPLETED = "completed"
+
+
 def find_source(cluster: Cluster, wanted: int) -> KnownNode:
     """Return the owner of the slots ``wanted``. Raises Error if they cannot move now."""
     if cluster.myself.is_replica:
@@ -90,6 +102,7 @@ class Task:
         self.source_id = source_id
         self.target_id = target_id
         self.state = State.NONE
+        self.snapshot_state = SnapshotState.NONE
         self.last_error = ""
         self.retries = 0
         self.created_ms = cluster.server.wall_ms()
@@ -157,7 +170,8 @@ class Task:
 
     def _fail(self, now_ms: int, reason: str, end: State = State.FAILED) -> None:
         was_running, state = self.is_running, self.state.value
-        self.last_error = f"{reason} (state: {state})"
+        snapshot_state, self.snapshot_state = self.snapshot_state, SnapshotState.NONE
+        self.last_error = f"{reason} (state: {state}, rdb_channel_state: {snapshot_state.value})"
         self._set_state(end)
         self._out.append(MigrationFailed(*self._identity(), state, reason, end is State.CANCELED))
         if was_running:

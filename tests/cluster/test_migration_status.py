@@ -1,0 +1,96 @@
+"""What an operator sees of an atomic slot migration and its connections, in Redis' terms."""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from pyredis.base.interfaces.machine import Address, Connected, Lost, Received, Tick
+from pyredis.cluster.migration import snapshot
+from pyredis.cluster.migration.target import Target
+from tests.cluster.rig import SLOT_0, Rig
+from tests.cluster.scripted import Node
+from tests.support import EngineClient
+
+TASK_ID = "1" * 40
+MAIN, SNAPSHOT = 1, 2  # the target's links
+HANDSHAKE = (
+    Tick(),
+    Connected(MAIN, Address("", "")),
+    Received(MAIN, b"+OK\r\n+OK\r\n+RDBCHANNELSYNCSLOTS\r\n"),
+    Connected(SNAPSHOT, Address("", "")),
+    Received(SNAPSHOT, b"+OK\r\n"),
+    Received(SNAPSHOT, b"+SLOTSSNAPSHOT\r\n"),
+)
+
+
+def target_after(steps: int, **settings: Any) -> Target:
+    """Return a target that has seen so many events of the handshake."""
+    task = Target(Rig("primary_b", **settings).cluster, TASK_ID, SLOT_0, count(MAIN), lambda: True)
+    for event in HANDSHAKE[:steps]:
+        task.step(0, event)
+    return task
+
+
+@pytest.mark.parametrize(
+    ("steps", "states"),
+    [
+        (2, "state: auth-reply, rdb_channel_state: none"),
+        (3, "state: init-rdbchannel, rdb_channel_state: connecting"),
+        (4, "state: init-rdbchannel, rdb_channel_state: auth-reply"),
+        (5, "state: init-rdbchannel, rdb_channel_state: rdbchannel-reply"),
+        (6, "state: accumulate-buffer, rdb_channel_state: rdbchannel-transfer"),
+    ],
+)
+def test_an_error_names_the_states_of_both_channels(steps: int, states: str) -> None:
+    task = target_after(steps)
+    task.step(0, Lost(MAIN))
+    assert task.last_error == f"Main channel - Connection is closed ({states})"
+
+
+def request_snapshot(node: Node) -> EngineClient:
+    """Play a target that imports slot 0. Return its snapshot channel, which is unread."""
+    main, channel = node.client.another(), node.client.another()
+    for client in (main, channel):
+        assert client("AUTH", "internal connection", node.server.internal_secret()) == b"OK"
+    assert main("CLUSTER", "SYNCSLOTS", "CONF", "NODE-ID", node.primary_b.id) == b"OK"
+    assert main("CLUSTER", "SYNCSLOTS", "SYNC", TASK_ID, 0, 0) == b"RDBCHANNELSYNCSLOTS"
+    channel.send("CLUSTER", "SYNCSLOTS", "RDBCHANNEL", TASK_ID)
+    node.wait(1)
+    return channel
+
+
+def status(node: Node) -> dict[bytes, Any]:
+    (fields,) = node("CLUSTER", "MIGRATION", "STATUS", "ALL")
+    return dict(zip(fields[::2], fields[1::2], strict=True))
+
+
+def test_the_source_reports_a_target_that_does_not_read_the_snapshot() -> None:
+    node = Node("primary_a", repl_timeout=3)
+    request_snapshot(node)
+    node.wait(3000)
+    assert status(node)[b"last_error"] == (
+        b"RDB channel - Failed to send slots snapshot: timeout "
+        b"(state: send-bulk-and-stream, rdb_channel_state: rdbchannel-transfer)"
+    )
+
+
+@pytest.mark.parametrize(
+    ("missing_bytes", "state", "error"),
+    [(0, b"send-stream", b""), (1, b"failed", b"RDB channel - Failed to send slots snapshot")],
+)
+def test_the_source_reports_a_snapshot_that_ends_early(
+    missing_bytes: int, state: bytes, error: bytes
+) -> None:
+    node = Node("primary_a")
+    written = snapshot.END[: len(snapshot.END) - missing_bytes]
+    with mock.patch.object(snapshot, "commands", return_value=[written]):
+        channel = request_snapshot(node)
+    while channel.session.refill is not None and not channel.session.closing:
+        channel.session.out.clear()
+        channel.session.refill()
+    assert status(node)[b"state"] == state
+    assert status(node)[b"last_error"].partition(b":")[0] == error
