@@ -42,9 +42,6 @@ REASONS: Final = {
     "There is no such transport.": (
         "mptcp, repl-mptcp, rdma-bind, rdma-completion-vector, rdma-port, rdma-rx-size"
     ),
-    "A full sync uses one connection; the primary buffers the stream meanwhile.": (
-        "replica-full-sync-buffer-limit"
-    ),
     "announced-version selects what the server reports.": "extended-redis-compatibility",
     "A cluster has one database, as in Redis.": "cluster-databases",
     "They need Valkey's extensions of the cluster bus. The bus here is that of Redis.": (

@@ -311,9 +311,10 @@ class Target(Task):
     def _buffer_writes(self, data: bytes) -> None:
         self._buffer.append(data)
         self.buffered_bytes += len(data)
-        limit_bytes = self.settings.client_output_buffer_limit.replica.hard_bytes
+        default_bytes = self.settings.client_output_buffer_limit.replica.hard_bytes
+        limit_bytes = self.settings.replica_full_sync_buffer_limit or default_bytes
         if 0 < limit_bytes <= self.buffered_bytes:
-            self._hold()  # Further writes wait on the source, which has the same limit.
+            self._hold()  # Further writes wait on the source, up to its output limit for replicas.
 
     def _hold(self) -> None:
         if not self._is_held:

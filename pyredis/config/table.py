@@ -468,6 +468,9 @@ class Settings:
     replica_announced: bool = yes_no(default=True)
     replica_announce_ip: str = optional(aliases=("slave-announce-ip",))
     replica_announce_port: int = tcp_port(aliases=("slave-announce-port",))
+    replica_full_sync_buffer_limit: int = size(
+        0, note="Limits only the buffer of a slot import. A full sync uses one connection."
+    )
     repl_diskless_sync: bool = yes_no(default=True, debug=True)
     repl_diskless_sync_delay: int = number(5)
     repl_diskless_sync_max_replicas: int = number(0)

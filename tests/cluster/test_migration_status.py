@@ -8,7 +8,7 @@ from unittest import mock
 
 import pytest
 
-from pyredis.base.interfaces.machine import Address, Connected, Lost, Received, Tick
+from pyredis.base.interfaces.machine import Address, Connected, Hold, Lost, Received, Tick
 from pyredis.cluster.migration import snapshot
 from pyredis.cluster.migration.target import Target
 from tests.cluster.rig import SLOT_0, Rig
@@ -49,6 +49,12 @@ def test_an_error_names_the_states_of_both_channels(steps: int, states: str) -> 
     task = target_after(steps)
     task.step(0, Lost(MAIN))
     assert task.last_error == f"Main channel - Connection is closed ({states})"
+
+
+def test_the_target_stops_reading_at_the_buffer_limit() -> None:
+    task = target_after(len(HANDSHAKE), replica_full_sync_buffer_limit=100)
+    assert task.step(0, Received(MAIN, bytes(99))) == []
+    assert task.step(0, Received(MAIN, bytes(1))) == [Hold(MAIN)]
 
 
 def request_snapshot(node: Node) -> EngineClient:
