@@ -111,7 +111,7 @@ def info_fields(migrations: Migrations) -> dict[str, int]:
     is_active = isinstance(task, Target) or (task is not None and task.is_running)
     return {
         "active_tasks": int(is_active),
-        "active_trim_running": int(bool(trimmer.slots)),
+        "active_trim_running": int(trimmer.is_running),
         "active_trim_current_job_keys": trimmer.job_keys,
         "active_trim_current_job_trimmed": trimmer.job_trimmed,
         "stats_active_trim_started": trimmer.started,

@@ -53,6 +53,11 @@ class Trimmer:
         """The bitmap of all slots that may still have keys to delete."""
         return self.due | self._announced
 
+    @property
+    def is_running(self) -> bool:
+        """Whether trimming has begun. One that is due during a pause begins only after it."""
+        return bool(self._announced or (self.due and not self._engine.pause.active))
+
     def schedule(self, slots: int) -> None:
         """On a primary, trim ``slots`` here and on the replicas. A write pause delays that."""
         self._restart(self.due | slots, self._announced)

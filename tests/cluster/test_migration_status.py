@@ -100,3 +100,12 @@ def test_the_source_reports_a_snapshot_that_ends_early(
         channel.session.refill()
     assert status(node)[b"state"] == state
     assert status(node)[b"last_error"].partition(b":")[0] == error
+
+
+def test_trimming_that_waits_for_a_pause_is_not_shown_as_running() -> None:
+    node = Node("primary_a")
+    node("CLIENT", "PAUSE", 10_000, "WRITE")
+    node("CLUSTER", "MIGRATION", "IMPORT", 100, 100)
+    node("CLUSTER", "MIGRATION", "CANCEL", "ALL")
+    assert b"pending trim job" in node("CLUSTER", "SETSLOT", 100, "STABLE")
+    assert node.info("cluster_slot_migration_active_trim_running") == "0"
