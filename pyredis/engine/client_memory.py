@@ -111,7 +111,7 @@ class ClientMemory:
                 [
                     each.memory_bytes()
                     for each in sessions
-                    if (each.replica is None and not each.from_primary) or each.kind in _COUNTED
+                    if (each.replica is None and not each.trusted) or each.kind in _COUNTED
                 ]
             )
         for session in sessions:

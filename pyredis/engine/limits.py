@@ -105,7 +105,7 @@ def cap_reply_elements(engine: Engine, session: Session, count: int) -> int:
 
     The client is disconnected at that point anyway, so generating more would only waste resources.
     """
-    if session.in_script or session.from_primary:
+    if session.in_script or session.trusted:
         return count  # the reply does not go to an output buffer
     hard: int = getattr(engine.config.client_output_buffer_limit, session.kind).hard_bytes
     return min(count, hard // _ELEMENT_BYTES_MIN + 1) if hard else count

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from itertools import count
 from typing import Any
 from unittest import mock
@@ -10,6 +11,7 @@ import pytest
 
 from pyredis.base.interfaces.machine import Address, Connected, Hold, Lost, Received, Tick
 from pyredis.cluster.migration import snapshot
+from pyredis.cluster.migration.incoming import Incoming
 from pyredis.cluster.migration.target import Target
 from tests.cluster.rig import SLOT_0, Rig
 from tests.cluster.scripted import Node
@@ -109,3 +111,23 @@ def test_trimming_that_waits_for_a_pause_is_not_shown_as_running() -> None:
     node("CLUSTER", "MIGRATION", "CANCEL", "ALL")
     assert b"pending trim job" in node("CLUSTER", "SETSLOT", 100, "STABLE")
     assert node.info("cluster_slot_migration_active_trim_running") == "0"
+
+
+def flags_of(node: Node, client_type: str) -> list[bytes]:
+    return re.findall(rb"flags=(\S+)", node("CLIENT", "LIST", "TYPE", client_type))
+
+
+def test_the_channels_are_replicas_on_the_source() -> None:
+    node = Node("primary_a")
+    request_snapshot(node)
+    assert flags_of(node, "replica") == [b"gI", b"gI"]
+
+
+def test_a_channel_is_not_a_normal_client_on_the_target() -> None:
+    node = Node("primary_b", timeout=1)
+    Incoming(node.server.engine).open(Address("10.0.0.1:7001", ""))
+    assert node("CLIENT", "KILL", "TYPE", "normal") == 0
+    node.wait(2000)
+    node("PING")
+    node.run_server_cron()
+    assert flags_of(node, "master") == [b"oI"]

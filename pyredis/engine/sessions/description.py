@@ -22,10 +22,14 @@ def flags(session: Session) -> str:
     """Return the letters of the ``flags`` field."""
     tracker = session.tracker
     kind = session.kind
+    is_export = kind == "replica" and session.peer_gate is not None  # of a slot migration
+    is_import = kind == "master" and not session.from_primary
     letters = (
         "O" if session.monitor else "",
-        "S" if kind == "replica" and not session.monitor else "",
+        "S" if kind == "replica" and not session.monitor and not is_export else "",
+        "g" if is_export else "",
         "M" if session.from_primary else "",
+        "o" if is_import else "",
         "P" if kind == "pubsub" else "",
         "x" if session.multi is not None else "",
         "b" if session.blocked is not None else "",
@@ -39,7 +43,7 @@ def flags(session: Session) -> str:
         "r" if session.readonly else "",
         "e" if session.no_evict else "",
         "T" if session.no_touch else "",
-        "I" if session.is_import_source else "",
+        "I" if session.is_import_source or is_export or is_import else "",
     )
     return "".join(letters) or "N"
 

@@ -310,10 +310,10 @@ class Session:
 
     @property
     def kind(self) -> Literal["normal", "replica", "pubsub", "master"]:
-        """The client type. It is "master" for the primary's link."""
+        """The client type. It is "master" for the link to our primary, or to a source of slots."""
         if self.replica is not None and self.replica.attached:
             return "replica"
-        if self.from_primary:
+        if self.trusted and self.peer_gate is None:
             return "master"
         if self.channels or self.patterns or self.shard_channels:
             return "pubsub"
