@@ -45,31 +45,37 @@ def reading_replies(server: str) -> Iterator[None]:
 
 
 class Progress:
-    """A progress bar on the terminal: share of bytes read, number of keys and rate."""
+    """A progress bar on the terminal: the number of keys, the share that is done, and its rate."""
 
     def __init__(
         self,
-        total_bytes: int,
+        total: int,
         stream: TextIO | None = None,
         clock: Callable[[], float] = time.monotonic,
+        *,
+        is_in_bytes: bool = True,
     ) -> None:
-        """Write to ``stream`` (default: standard error), but only if it is a terminal."""
-        self._total_bytes = total_bytes
+        """Write to ``stream`` (default: standard error), but only if it is a terminal.
+
+        The rate is shown only if ``total`` is in bytes.
+        """
+        self._total = total
+        self._is_in_bytes = is_in_bytes
         self._stream = sys.stderr if stream is None else stream
         self._clock = clock
         self._due_s = clock() + _INTERVAL_S  # a quick job shows nothing, and never imports rich
         self._is_terminal = self._stream.isatty()
         self._bar: rich.progress.Progress | None = None
 
-    def show(self, done_bytes: int, keys: int) -> None:
-        """Update the bar, at most five times a second."""
+    def show(self, done: int, keys: int, note: str = "") -> None:
+        """Update the bar, at most five times a second. ``done`` has the unit of the total."""
         if not self._is_terminal or self._clock() < self._due_s:
             return
         self._due_s = self._clock() + _INTERVAL_S
         if self._bar is None:
             self._bar = self._new_bar()
         (task,) = self._bar.task_ids
-        self._bar.update(task, completed=done_bytes, description=f"{keys} keys", refresh=True)
+        self._bar.update(task, completed=done, description=f"{keys} keys", note=note, refresh=True)
 
     def clear(self) -> None:
         """Remove the bar, so that other text can be printed."""
@@ -80,16 +86,17 @@ class Progress:
     def _new_bar(self) -> rich.progress.Progress:
         from rich import console, progress
 
+        note = progress.TextColumn("{task.fields[note]}", markup=False)
         bar = progress.Progress(
             *progress.Progress.get_default_columns(),
-            progress.TransferSpeedColumn(),
+            progress.TransferSpeedColumn() if self._is_in_bytes else note,
             console=console.Console(file=self._stream),
             auto_refresh=False,
             transient=True,
             redirect_stdout=False,  # results go to standard output unchanged
             redirect_stderr=False,
         )
-        bar.add_task("", total=self._total_bytes)
+        bar.add_task("", total=self._total, note="")
         bar.start()
         bar.console.show_cursor()  # a tool that is killed must not leave it hidden
         return bar

@@ -3,7 +3,7 @@
 Each cluster node or Sentinel knows only its own reasons: a replica knows why it has not started an
 election, a voter why it has refused a vote. The tool therefore sends CLUSTER WHY, SENTINEL WHY or
 RAFT WHY to all of them at the same moment, and groups identical answers. Its first line sums
-them up (``why_verdicts.py``).
+them up (``why_verdicts.py``). Cluster nodes are also asked for slot migrations that are stuck.
 """
 
 from __future__ import annotations
@@ -20,14 +20,21 @@ from typing import Any, Final, NamedTuple
 
 from pyredis.base.printing import echo
 from pyredis.local import GROUP_NAME
-from pyredis.protocol.client.blocking import Client, ClientError, Target, TransportError
+from pyredis.protocol.client.blocking import (
+    Client,
+    ClientError,
+    ResponseError,
+    Target,
+    TransportError,
+)
 from pyredis.raft.server.links import host_and_port
 from pyredis.testbed.probes.hub import Directory
+from pyredis.tools.cluster.tasks import stuck_tasks
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
 from pyredis.tools.login import add_sentinel_login, add_server, locate
 from pyredis.tools.up import control
-from pyredis.tools.why_verdicts import DATA_TOPICS, Answers, verdict_on
+from pyredis.tools.why_verdicts import DATA_TOPICS, MIGRATION_TOPIC, Answers, Migration, verdict_on
 
 _TIMEOUT_S: Final = 2.0
 _HELLO_S: Final = 3.0  # Sentinels announce themselves every two seconds
@@ -35,8 +42,9 @@ _THREADS_MAX: Final = 256
 _DESCRIPTION: Final = """\
 Ask all nodes of a cluster, or all Sentinels of a group: what keeps a failover from starting or
 ending, which replica would take over, who has voted for whom, and how long the last failover took.
-The members of a Raft group say who leads, or why nobody does. The first line is the answer.
-The members' own answers follow if the group has a problem.
+The members of a Raft group say who leads, or why nobody does. In a cluster, a slot migration that
+is stuck is reported too. The first line is the answer. The members' own answers follow if the
+group has a problem.
 
   pyredis why                    the group that "pyredis up" is running
   pyredis why 10.0.0.5:6379      any node of a cluster or group, or a Sentinel
@@ -164,7 +172,10 @@ def _ask_all(question: Question) -> tuple[dict[str, Answers], dict[str, str]]:
     def ask(target: Target) -> Answers | ClientError:
         try:
             with Client(target, _TIMEOUT_S) as client, reading_replies(target.name):
-                return _parse_answers(client.call(*question.words), question.names)
+                answers = _parse_answers(client.call(*question.words), question.names)
+                if question.words[0] == "CLUSTER" and any(answers.values()):
+                    _add_stuck_migrations(answers, client, question.names)
+                return answers
         except ClientError as error:
             return error
 
@@ -181,6 +192,22 @@ def _ask_all(question: Question) -> tuple[dict[str, Answers], dict[str, str]]:
             else:
                 errors[name] = "its reply is empty"
     return answers, errors
+
+
+def _add_stuck_migrations(answers: Answers, client: Client, names: Directory) -> None:
+    """Add a topic and a code to a node's answers if a slot migration is stuck there.
+
+    Raises TransportError.
+    """
+    try:
+        symptoms = [names.named(stuck.symptom) for stuck in stuck_tasks(client)]
+    except ResponseError as error:  # An ACL may allow only the question about failovers.
+        answers[MIGRATION_TOPIC] = [f"not checked: {error.reply}"]
+        return
+    if symptoms:
+        cure = "To cancel the migration on both nodes, run: pyredis cluster check --repair"
+        answers[MIGRATION_TOPIC] = [*symptoms, cure]
+        answers.setdefault("codes", []).append(Migration.STUCK.name)
 
 
 def _print_topic(topic: str, answers: dict[str, Answers], member_count: int) -> None:

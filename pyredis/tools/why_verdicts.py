@@ -8,7 +8,7 @@ code is shown rather than hidden.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
-from enum import Enum
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from pyredis.cluster.model.events import Ineligibility
@@ -21,6 +21,15 @@ DATA_TOPICS: Final = ("codes", "leader-id", "term")
 
 Answers = dict[str, list[str]]
 """One node's reply to WHY: the lines of text for each topic."""
+
+
+MIGRATION_TOPIC: Final = "slot-migration"
+
+
+class Migration(Enum):
+    """The code that the tool adds to a cluster node's answers, from CLUSTER MIGRATION STATUS."""
+
+    STUCK = auto()
 
 
 class Verdict(NamedTuple):
@@ -119,6 +128,11 @@ _CLUSTER_SYMPTOMS: Final = (
         [Ineligibility.PRIMARY_UNKNOWN, Ineligibility.LOADING, Ineligibility.PRIMARY_WITHOUT_SLOTS],
         "failover",
         "{nodes} cannot take over",
+    ),
+    _Symptom(
+        [Migration.STUCK],
+        MIGRATION_TOPIC,
+        "no failover is in progress, but a slot migration is stuck on {nodes}",
     ),
 )
 

@@ -138,6 +138,7 @@ def test_a_reshard_under_load_resumes_after_each_step(
             for count in range(1, 7):
                 slots = f"{2 * count - 2}-{2 * count - 1}"
                 command = ["reshard", names[0], "--to", names[1], "--slots", slots, "--yes"]
+                command.append("--key-by-key")
                 interrupt_after(count)
                 assert cluster(*command) == 130
                 interrupt_after(0)

@@ -71,6 +71,10 @@ def test_cluster_reshard(shell: Shell, names: dict[str, Any]) -> None:
     shell.play("cluster_reshard", **names, reshard=reshard)
 
 
+def test_atomic_reshard(shell: Shell, names: dict[str, Any]) -> None:
+    shell.play("atomic_reshard", **names)
+
+
 def test_doctor(shell: Shell, names: dict[str, Any]) -> None:
     def server(
         address: str, mode: str = "standalone", anonymous: bool = False, **changes: Any

@@ -9,6 +9,9 @@ from typing import Final
 FAILOVER_IN_PROGRESS: Final = "already in progress"
 """FAILOVER: an earlier FAILOVER has not ended."""
 
+UNKNOWN_SUBCOMMAND: Final = "unknown subcommand"
+"""The server lacks the subcommand. Before Redis 7, the first letter is a capital."""
+
 UNKNOWN_NODE: Final = "Unknown node"
 """CLUSTER FORGET: the node does not know that ID."""
 

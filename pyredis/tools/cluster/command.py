@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import closing
 from typing import Final
 
 from pyredis.cluster.model import slots
 from pyredis.tools.cluster.create import create
-from pyredis.tools.cluster.inspector import Inspector, repair
 from pyredis.tools.cluster.members import add_node, forget, replicate
-from pyredis.tools.cluster.reshard import Request, reshard
+from pyredis.tools.cluster.reshard import Request, repair_cluster, reshard
 from pyredis.tools.console import Arguments
 from pyredis.tools.doctor.command import check_cluster
 from pyredis.tools.login import add_login, add_server, address_of, target_at
@@ -46,32 +44,18 @@ def _parser(program: str) -> argparse.ArgumentParser:
     checking = commands.add_parser(
         "check",
         aliases=["doctor"],
-        help="the part of 'pyredis doctor' that reports interrupted slot migrations, unassigned "
-        "slots, and nodes that are down or disagree",
+        help="the part of 'pyredis doctor' that reports stuck or interrupted slot migrations, "
+        "unassigned slots, and nodes that are down or disagree",
     )
     add_server(checking)
     checking.add_argument(
-        "--repair", action="store_true", help="complete or roll back interrupted migrations"
+        "--repair",
+        action="store_true",
+        help="cancel stuck migrations, and complete or roll back interrupted ones",
     )
 
     moving = commands.add_parser("reshard", help="move slots and their keys, without downtime")
-    add_server(moving)
-    what = moving.add_mutually_exclusive_group(required=True)
-    what.add_argument("--slots", type=_slots, default=0, help="move these slots, such as 0-99,200")
-    what.add_argument("--count", type=_number, metavar="N", help="move any N slots")
-    what.add_argument(
-        "--balance",
-        action="store_true",
-        help="spread the slots evenly over all primaries, including empty ones",
-    )
-    moving.add_argument("--to", default="", metavar="NODE", help=_PRIMARY_HELP)
-    moving.add_argument(
-        "--from",
-        dest="source",
-        default="",
-        metavar="NODE",
-        help="take slots only from this primary",
-    )
+    _add_reshard_options(moving)
 
     adding = commands.add_parser("add-node", help="add an empty node, or one that lost its files")
     adding.description = "By default it becomes a replica of the shard that has the fewest."
@@ -102,9 +86,35 @@ def _parser(program: str) -> argparse.ArgumentParser:
             type=_number,
             default=60,
             metavar="SECONDS",
-            help="how long to wait for nodes to start or to agree (default: 60)",
+            help="how long to wait for nodes to start or to agree, or for a migration that "
+            "makes no progress (default: 60)",
         )
     return parser
+
+
+def _add_reshard_options(moving: argparse.ArgumentParser) -> None:
+    add_server(moving)
+    what = moving.add_mutually_exclusive_group(required=True)
+    what.add_argument("--slots", type=_slots, default=0, help="move these slots, such as 0-99,200")
+    what.add_argument("--count", type=_number, metavar="N", help="move any N slots")
+    what.add_argument(
+        "--balance",
+        action="store_true",
+        help="spread the slots evenly over all primaries, including empty ones",
+    )
+    moving.add_argument("--to", default="", metavar="NODE", help=_PRIMARY_HELP)
+    moving.add_argument(
+        "--from",
+        dest="source",
+        default="",
+        metavar="NODE",
+        help="take slots only from this primary",
+    )
+    moving.add_argument(
+        "--key-by-key",
+        action="store_true",
+        help="use MIGRATE, even if both nodes could move whole slots with CLUSTER MIGRATION",
+    )
 
 
 def _number(text: str) -> int:
@@ -159,10 +169,7 @@ def _add_node(options: argparse.Namespace) -> int:
 
 def _check(options: argparse.Namespace) -> int:
     entry = target_at(options, options.server)
-    if not options.repair:
-        return check_cluster(entry)
-    with closing(Inspector(entry)) as inspector:
-        return repair(inspector, inspector.diagnose())
+    return repair_cluster(entry) if options.repair else check_cluster(entry)
 
 
 def _reshard(parser: argparse.ArgumentParser, options: argparse.Namespace) -> int:
@@ -176,5 +183,6 @@ def _reshard(parser: argparse.ArgumentParser, options: argparse.Namespace) -> in
         slots=options.slots,
         amount=options.count or 0,
         sources=(address_of(options, options.source),) if options.source else (),
+        is_key_by_key=options.key_by_key,
     )
     return reshard(entry, request, options.timeout, yes=options.yes)

@@ -10,7 +10,13 @@ from typing import Final
 
 from pyredis.local.cluster import is_served
 from pyredis.protocol.client import error_texts
-from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
+from pyredis.protocol.client.blocking import (
+    Client,
+    ClientError,
+    ResponseError,
+    Target,
+    TransportError,
+)
 from pyredis.protocol.client.replies import Reply
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.open_slots import STAGES, Diagnosis, Step, diagnose, opened
@@ -61,12 +67,27 @@ class Inspector:
         self.views = [query_view(client) for client in self._clients.values()]
         return self.views
 
+    def drop_lost(self) -> None:
+        """From now on, treat the nodes whose connections have failed as unreachable."""
+        for view in list(self.views):
+            node = view.myself
+            try:
+                self._clients[node.id].request("PING")
+            except TransportError as error:
+                self._clients.pop(node.id).close()
+                self.views.remove(view)
+                self.unreachable[node.address] = str(error)
+
     def absent(self) -> list[Line]:
         """Return the members that some node knows, and that have not answered."""
         # The first view comes last, so that its description of a member wins.
         lines = {line.id: line for view in reversed(self.views) for line in view.lines.values()}
         members = [line for line in lines.values() if "handshake" not in line.flags]
         return [line for line in members if line.id not in self._clients]
+
+    def client(self, node: Line) -> Client:
+        """Return the connection to a reachable node."""
+        return self._clients[node.id]
 
     def call(self, node: Line, *words: object) -> Reply:
         """Send a command to a reachable node. Raises ClientError."""

@@ -10,9 +10,10 @@ from collections.abc import Iterator
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model.slots import describe, of
-from pyredis.protocol.client.blocking import ClientError
+from pyredis.protocol.client.blocking import ClientError, ResponseError
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.open_slots import STAGES, diagnose, opened
+from pyredis.tools.cluster.tasks import Stuck, stuck_tasks
 from pyredis.tools.cluster.views import View, disputed, query_view, uncovered
 from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import copies
@@ -45,6 +46,7 @@ def examine(survey: Survey, entry: Server, *, checks_failover: bool = True) -> I
     if any(line.slots for line in hidden):
         return  # without the view of a running primary, its slots and its vote would seem lost
     yield from view_faults([*views.values()])
+    yield from _stuck_migrations(survey, views)
     yield from _open_slots(survey, views)
     if checks_failover:
         voters = [server for server, view in views.items() if view.myself.slots]
@@ -164,6 +166,35 @@ def _lost_members(views: list[View]) -> Iterator[Finding]:
             f"Run 'pyredis cluster add-node {line.hostname or 'HOST'}:PORT {entry}' for that node. "
             f"If this finding remains, run 'pyredis cluster forget {line.id} {entry}'.",
             "wrong-address",
+        )
+
+
+def _stuck_migrations(survey: Survey, views: Views) -> Iterator[Finding]:
+    """Yield each atomic migration that keeps failing, cannot begin, or has left a failed task."""
+    by_id: dict[str, list[tuple[Server, Stuck]]] = {}
+    for server, view in views.items():
+        if not view.myself.is_primary:
+            continue
+        try:
+            for stuck in stuck_tasks(survey.clients[server]):
+                by_id.setdefault(stuck.task.id, []).append((server, stuck))
+        except ResponseError as failure:
+            # This leaves the verdict alone, so that a user who only monitors needs no such right.
+            yield warning(
+                f"The slot migrations of {server.name} are unknown: {failure.reason.rstrip('.')}.",
+                "A migration that is stuck would not be reported.",
+                "The doctor needs the ACL rule +cluster|migration, which also permits moves.",
+            )
+        except ClientError as failure:
+            yield unchecked(f"The slot migrations of {server.name}", failure)
+    entry = next(iter(views)).name
+    for ends in by_id.values():
+        symptoms = " ".join(f"On {server.name}: {stuck.symptom}" for server, stuck in ends)
+        yield warning(
+            f"A slot migration is stuck. {symptoms}",
+            "The slots stay with their source, and cannot be moved key by key either.",
+            f"Run 'pyredis cluster check {entry} --repair', which cancels the migration on both "
+            "nodes. Remove the cause before you move the slots again.",
         )
 
 

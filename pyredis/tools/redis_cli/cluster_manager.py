@@ -16,9 +16,9 @@ from pyredis.protocol.client.blocking import ResponseError, Target
 from pyredis.protocol.nodes import SLOTS
 from pyredis.tools.cluster.create import create
 from pyredis.tools.cluster.importing import import_keys
-from pyredis.tools.cluster.inspector import Inspector, repair
+from pyredis.tools.cluster.inspector import Inspector
 from pyredis.tools.cluster.members import add_node, forget
-from pyredis.tools.cluster.reshard import Request, reshard
+from pyredis.tools.cluster.reshard import Request, repair_cluster, reshard
 from pyredis.tools.console import Arguments, ToolError
 from pyredis.tools.doctor.command import check_cluster
 from pyredis.tools.login import add_login, target_at
@@ -111,8 +111,7 @@ def _run(command: str, options: argparse.Namespace) -> int:
         case "info":
             return _info(node)
         case "fix":
-            with closing(Inspector(node)) as inspector:
-                return repair(inspector, inspector.diagnose())
+            return repair_cluster(node)
         case "call":
             return _call(node, options)
         case "add-node":
