@@ -15,9 +15,13 @@ fails if:
 - it applies a write twice, or applies a write that it has refused;
 - a process crashes, or the roles and the data do not converge.
 
-There is one exception. Redis' cluster can lose any data of a slot whose move a fault has
-interrupted. Without extensions pyredis may do so too, but only if one of Redis' own runs of the
-same command has shown such a loss.
+Moves of slots are an exception. Redis' cluster can lose any data of a slot whose move key by key a
+fault has interrupted. Without extensions pyredis may do so too, but only if one of Redis' own runs
+of the same command has shown such a loss. An atomic migration may lose data in only two cases:
+
+- The target takes the slot after the source has stopped waiting for that. Then the writes of that
+  episode may be lost, but no older data.
+- The target takes the slot, and fails before its replica has all of it. Then any of it may be lost.
 
 A Raft group also fails if it loses any write, if the members' digests differ in the end, or if the
 history of some further clients is not linearizable. ``--history`` shows that a Sentinel group's
@@ -86,6 +90,7 @@ def print_table(results: dict[str, list[Result]]) -> None:
         "lost although WAIT had confirmed them": lambda result: result.tally.lost_confirmed,
         "older keys lost that all replicas had": lambda result: sum(result.lost_keys.values()),
         "runs with such losses in a half-moved slot": lambda run: run.has_lost_half_moved_data,
+        "runs with such losses in an atomic handoff": lambda run: run.has_lost_data_in_handoff,
         "seconds without service": lambda result: result.tally.no_service_s,
         "runs that did not converge": lambda result: bool(result.disorder),
     }

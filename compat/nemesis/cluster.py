@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import subprocess
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from random import Random
 
@@ -15,6 +16,7 @@ from redis.crc import key_slot
 
 from compat.environments import redis_server
 from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, Server, eventually
+from compat.nemesis.migration import Migration
 from pyredis import local
 from pyredis.local.cluster import is_served, is_synced
 from pyredis.protocol.client.blocking import ClientError
@@ -118,7 +120,50 @@ class ClusterDeployment(Deployment):
                 self.half_moved.add(tag)
                 raise
 
+    @contextlib.contextmanager
+    def moving_atomically(self, tag: str, target: Server, key_delay_us: int) -> Iterator[None]:
+        """Move a slot with CLUSTER MIGRATION. Its snapshot takes ``key_delay_us`` for each key."""
+        source = self.primary(tag)
+        source.ask("CONFIG", "SET", "rdb-key-save-delay", key_delay_us)
+        try:
+            migration = Migration(self.servers, target, key_slot(tag.encode()), tag)
+            yield
+            handoff = migration.finish(self.notes)
+        finally:
+            list(self._answers([source], "CONFIG", "SET", "rdb-key-save-delay", 0))
+        owner = self._owner_name(tag)
+        if (
+            owner == target.name
+        ):  # No replica has replaced it, so it is enough that it has the data.
+            handoff = handoff._replace(is_unreplicated=False)
+        self.handoffs.append(handoff)
+        self.notes.append(
+            f"atomic-reshard of {tag} from {source.name} to {target.name}: {owner} has the slot; "
+            f"late: {handoff.is_late}, unreplicated: {handoff.is_unreplicated}"
+        )
+
+    def _owner_name(self, tag: str) -> str:
+        try:
+            return self.primary(tag).name
+        except ClientError:
+            return "no node"
+
+    def _hidden_keys(self) -> str:
+        """Return which node stores keys that it does not serve, or ""."""
+        for server in self.servers:
+            with server.connect(5) as client:
+                counts = client.info("keyspace").get("db0", "keys=0").split(",")
+                if counts[0] != f"keys={client.call('DBSIZE')}":
+                    return f"{server.name} has not deleted the keys of another node's slots"
+        return ""
+
     def repair(self) -> str:
+        """Close the open slots. Without any, no node may be left with hidden keys."""
+        if self.half_moved or self._has_open_slots():
+            return self._close_open_slots()
+        return eventually(self._hidden_keys, 15)
+
+    def _close_open_slots(self) -> str:
         """Close the slots of interrupted moves with Redis' own ``redis-cli --cluster fix``."""
         for _ in range(2):  # closing one slot can reveal another problem
             if not self._has_open_slots():

@@ -90,6 +90,15 @@ class Roles(NamedTuple):
     tag: str  # of keys that the primary has
 
 
+class Handoff(NamedTuple):
+    """How an atomic migration has ended. Without either flag, it justifies no loss."""
+
+    tag: str
+    began_s: float  # on the monotonic clock
+    is_late: bool  # The target has taken the slot, but no source was waiting for that any more.
+    is_unreplicated: bool  # It has taken the slot, and has failed before its replica had all of it.
+
+
 class Deployment(ABC):
     """A running deployment, seen from the router. Its questions raise ClientError."""
 
@@ -106,6 +115,7 @@ class Deployment(ABC):
         self.outside = self.network.add_host()  # for clients only
         self.notes: list[str] = []  # what the operator could not do
         self.half_moved: set[str] = set()  # the tags whose slot a fault has left open
+        self.handoffs: list[Handoff] = []
         self._programs = programs
         self._directives = directives
 

@@ -17,7 +17,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from compat.nemesis.cluster import ClusterDeployment
-from compat.nemesis.deployment import PORT, Deployment, Roles, Server
+from compat.nemesis.deployment import PORT, TAGS, Deployment, Roles, Server
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
@@ -29,11 +29,14 @@ FAULTS: dict[str, dict[str, Fault]] = {"sentinel": {}, "cluster": {}, "raft": {}
 """By the kind of deployment, and by name."""
 HARMLESS = {
     *("kill-replica", "stop-replica", "erase-replica"),
-    *("kill-sentinel", "stop-sentinel", "reshard"),
+    *("kill-sentinel", "stop-sentinel", "reshard", "atomic-reshard"),
 }
 """Faults that justify no lost write."""
-_INSTANT = {"reshard", "planned-switch", "forced-switch", "restart-primary", "erase-replica"}
-_WEIGHTS = {"reshard": 3, "planned-switch": 2, "forced-switch": 2}
+_INSTANT = {
+    *("reshard", "atomic-reshard", "planned-switch", "forced-switch"),
+    *("restart-primary", "erase-replica"),
+}
+_WEIGHTS = {"reshard": 3, "atomic-reshard": 4, "planned-switch": 2, "forced-switch": 2}
 _OVERLAP = 0.4  # the share of episodes with two faults
 
 
@@ -256,6 +259,17 @@ def _reshard(deployment: ClusterDeployment, roles: Roles, rng: Random) -> Iterat
     mover.join()
 
 
+@_fault("atomic-reshard", "cluster")
+def _atomic_reshard(deployment: ClusterDeployment, roles: Roles, rng: Random) -> Lasting:
+    """A second fault often hits the same primary, so that is the source or the target by chance."""
+    key_delay_us = rng.choice([0, 200, 1000])  # so that the fault meets different states
+    other = deployment.draw_target(roles.primary, rng)
+    tags_of_other = [tag for tag in TAGS if deployment.primary(tag) is other]
+    if rng.random() < 0.5 and tags_of_other:
+        return deployment.moving_atomically(tags_of_other[0], roles.primary, key_delay_us)
+    return deployment.moving_atomically(roles.tag, other, key_delay_us)
+
+
 # The schedule
 
 
@@ -277,7 +291,9 @@ def schedule(
     weights = [_WEIGHTS.get(name, 1) for name in names]
     while seconds > 0:
         faults = rng.choices(names, weights, k=2 if rng.random() < _OVERLAP else 1)
-        faults.sort(key=lambda name: name not in _INSTANT)
+        if faults == ["atomic-reshard"]:  # Alone, it would show no more than an ordinary test.
+            faults += rng.choices(names, weights)
+        faults.sort(key=lambda name: (name not in _INSTANT, name != "atomic-reshard"))
         if faults[0] in _INSTANT:
             offset_s = rng.choice([0, 0.02, 0.1, 0.3, 1])
         else:

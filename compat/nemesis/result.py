@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from compat.nemesis.deployment import Handoff
 from compat.nemesis.faults import HARMLESS
 from compat.nemesis.workload import Key, Write
 
@@ -51,6 +52,9 @@ class Result:
     lost_confirmed: dict[str, int] = field(default_factory=dict)
     lost_keys: dict[str, int] = field(default_factory=dict)
     half_moved: list[str] = field(default_factory=list)  # the tags whose move was interrupted
+    # By hash tag, the part of these losses that the handoff of an atomic migration justifies.
+    confirmed_in_handoff: dict[str, int] = field(default_factory=dict)
+    keys_in_handoff: dict[str, int] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     load: float = 0.0  # the machine's load average at the end
 
@@ -64,9 +68,17 @@ class Result:
         """Whether data that all replicas had is missing from a slot whose move was interrupted."""
         return any(tag in self.half_moved for tag in (*self.lost_confirmed, *self.lost_keys))
 
+    @property
+    def has_lost_data_in_handoff(self) -> bool:
+        """Whether an atomic migration has lost such data in one of the two ways that Redis has."""
+        return bool(self.confirmed_in_handoff or self.keys_in_handoff)
+
     def failures(self, may_lose: Collection[str] = ()) -> list[str]:
         """Return why the run has failed, if it has. The tags in ``may_lose`` may lose data."""
-        losses = {"confirmed writes": self.lost_confirmed, "replicated keys": self.lost_keys}
+        losses = {
+            "confirmed writes": Counter(self.lost_confirmed) - Counter(self.confirmed_in_handoff),
+            "replicated keys": Counter(self.lost_keys) - Counter(self.keys_in_handoff),
+        }
         failures = [
             f"{count} {what} with the tag {tag} are lost"
             for what, counts in losses.items()
@@ -85,13 +97,27 @@ def missing(writes: Sequence[Write], final: Mapping[Key, Sequence[int]]) -> set[
     return {w for w in writes if w.is_acknowledged and (w.key, w.number) not in present}
 
 
+def _justifies(handoff: Handoff, period_end_s: float, write: Write) -> bool:
+    """Return whether Redis could lose a write in this handoff, although a replica had it."""
+    if write.key.tag != handoff.tag or write.time_s > period_end_s:
+        return False
+    # A late claim discards what the source has accepted since it gave up. A replica that replaces
+    # the target may lack the whole slot, which the source has deleted by then.
+    return handoff.is_unreplicated or (handoff.is_late and write.time_s > handoff.began_s)
+
+
 def judge(
-    writes: Sequence[Write], final: Mapping[Key, Sequence[int]], periods: Sequence[Period]
+    writes: Sequence[Write],
+    final: Mapping[Key, Sequence[int]],
+    periods: Sequence[Period],
+    lost_keys: Mapping[str, int],
+    handoffs: Sequence[Handoff],
 ) -> Result:
     """Compare all attempted writes with the numbers that the primaries have in the end.
 
     A write that was lost later is no service. A lost write counts for the period of its reply, and
     a gap for the period in which it exceeds ``GAP_S``. The first period includes the time before.
+    ``lost_keys`` has the number of missing older keys for each hash tag that lacks some.
     """
     lost = missing(writes, final)
     start_s, end_s = periods[0].start_s, periods[-1].end_s
@@ -109,7 +135,17 @@ def judge(
         tally = Tally(len(own), own.count("confirmed"), round(no_service_s, 1))
         result.episodes.append((f"{' + '.join(period.faults)} on {period.targets}", tally))
 
-    result.lost_confirmed = dict(Counter(w.key.tag for w in lost if w.outcome == "confirmed"))
+    confirmed = [write for write in lost if write.outcome == "confirmed"]
+    justified = [
+        write
+        for write in confirmed
+        if any(_justifies(each, period_of(each.began_s).end_s, write) for each in handoffs)
+    ]
+    unreplicated = {each.tag for each in handoffs if each.is_unreplicated}
+    result.lost_confirmed = dict(Counter(write.key.tag for write in confirmed))
+    result.confirmed_in_handoff = dict(Counter(write.key.tag for write in justified))
+    result.lost_keys = dict(lost_keys)
+    result.keys_in_handoff = {tag: lost_keys[tag] for tag in unreplicated & lost_keys.keys()}
     possible = {(write.key, write.number) for write in writes if write.outcome != "refused"}
     stored = [(key, number) for key, numbers in final.items() for number in numbers]
     is_harmless = all(HARMLESS.issuperset(each.faults) for each in periods)

@@ -112,10 +112,9 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     # Whatever cannot be read counts as present, so that neither losses nor gaps are invented.
     for key in set(keys) - set(final):
         final[key] = [each.number for each in writes if each.key == key and each.is_acknowledged]
-    result = judge(writes, final, periods)
+    result = judge(writes, final, periods, lost_keys, deployment.handoffs)
     result.disorder = disorder
     result.defects += defects
-    result.lost_keys = lost_keys
     result.half_moved = sorted(deployment.half_moved)
     if deployment.is_linearizable:
         digests = {each.ask("DEBUG", "DIGEST") for each in deployment.servers}

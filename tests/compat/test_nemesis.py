@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 
 from compat.nemesis.__main__ import count_failed, parse
-from compat.nemesis.deployment import Deployment, Roles
+from compat.nemesis.deployment import Deployment, Handoff, Roles
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.run import Plan
@@ -28,7 +28,7 @@ def judged(
     """Judge a write every quarter of a second, acknowledged unless ``outcomes`` has its number."""
     named = {number: outcome for outcome, numbers in outcomes.items() for number in numbers}
     writes = [Write(OUTSIDE, KEY, n, n / 4, named.get(n, "acknowledged")) for n in ALL]
-    return judge(writes, {KEY: list(stored)}, periods)
+    return judge(writes, {KEY: list(stored)}, periods, {}, [])
 
 
 def without(*numbers: int) -> list[int]:
@@ -66,6 +66,35 @@ def test_what_asynchronous_replication_does_not_justify() -> None:
     assert judged(without(3), (Period(["kill-replica"], "x", 0, 4),)).failures() == [
         "1 writes are lost although no primary has failed"
     ]
+
+
+def failures_after(handoff: Handoff, lost_write: int = 0, lost_keys: int = 0) -> list[str]:
+    writes = [Write(OUTSIDE, KEY, n, n / 4, "confirmed") for n in ALL]
+    keys = {KEY.tag: lost_keys} if lost_keys else {}
+    return judge(writes, {KEY: without(lost_write)}, PERIODS, keys, [handoff]).failures()
+
+
+def test_an_orderly_handoff_justifies_no_loss() -> None:
+    orderly = Handoff("a", 1, is_late=False, is_unreplicated=False)
+    assert len(failures_after(orderly, lost_write=6, lost_keys=1)) == 2
+
+
+def test_a_late_claim_justifies_only_the_writes_of_its_episode() -> None:
+    late = Handoff("a", 1, is_late=True, is_unreplicated=False)
+    assert [n for n in ALL if not failures_after(late, lost_write=n)] == [5, 6, 7, 8]
+    assert failures_after(late, lost_keys=1) == ["1 replicated keys with the tag a are lost"]
+
+
+def test_a_target_without_a_current_replica_justifies_the_older_data_of_its_slot() -> None:
+    alone = Handoff("a", 1, is_late=False, is_unreplicated=True)
+    assert [n for n in ALL if failures_after(alone, n, lost_keys=1)] == [*range(9, 16)]
+    assert len(failures_after(alone._replace(tag="b"), lost_write=6, lost_keys=1)) == 2
+
+
+def test_an_atomic_move_begins_first_and_meets_another_fault() -> None:
+    episodes = schedule(list(FAULTS["cluster"]), 1, 3000, 2)
+    with_move = [each.faults for each in episodes if "atomic-reshard" in each.faults]
+    assert {(faults[0], len(faults)) for faults in with_move} == {("atomic-reshard", 2)}
 
 
 HALF_MOVED = Result(lost_keys={"a": 1}, lost_confirmed={"a": 1}, half_moved=["a"])
