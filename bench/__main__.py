@@ -9,13 +9,23 @@ from pathlib import Path
 
 from bench import report
 from bench.cpu import measure, replay, sweep
-from bench.sections import aof, datasets, eviction, idle, long_commands, pauses, startup, throughput
+from bench.sections import (
+    aof,
+    datasets,
+    eviction,
+    idle,
+    long_commands,
+    migration,
+    pauses,
+    startup,
+    throughput,
+)
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
 from pyredis.protocol.client.blocking import ResponseError
 
 SECTIONS = (
     *("programs", "cpu", "settings", "commands", "throughput", "memory", "datasets"),
-    *("aof", "eviction", "long", "pauses", "idle", "startup"),
+    *("aof", "eviction", "long", "pauses", "migration", "idle", "startup"),
 )
 
 
@@ -28,6 +38,9 @@ def arguments() -> argparse.Namespace:
     parser.add_argument("--ours", metavar="CMD", help="command of the second server, with a {port}")
     parser.add_argument(
         "--output", type=Path, metavar="FILE", help="write the tables to this file too"
+    )
+    parser.add_argument(
+        "--update", type=Path, metavar="FILE", help="replace only the measured tables in this file"
     )
     return parser.parse_args()
 
@@ -44,7 +57,7 @@ def version(target: Target, core: int) -> str:
 
 
 def tables(
-    options: argparse.Namespace, targets: tuple[Target, Target], core: int
+    options: argparse.Namespace, targets: tuple[Target, Target], core: int, load_core: int
 ) -> Iterator[report.Table]:
     """Yield each table as soon as it is measured."""
     wanted = set(options.only or SECTIONS)
@@ -74,6 +87,9 @@ def tables(
         yield long_commands.table(targets, options.rounds, scale, core)
     if "pauses" in wanted:
         yield pauses.table(targets, 200_000 if options.quick else 1_000_000, core)
+    if "migration" in wanted:
+        keys = 50_000 if options.quick else 200_000
+        yield migration.table(targets, options.rounds, keys, {core, load_core})
     if "idle" in wanted:
         yield idle.table(3.0 if options.quick else 10.0)
     if "startup" in wanted:
@@ -101,11 +117,13 @@ def main() -> int:
         print(f"{name}: {value}")
     done: list[report.Table] = []
     with pinned(load_core):
-        for table in tables(options, targets, core):
+        for table in tables(options, targets, core, load_core):
             done.append(table)
             print(f"\n{table.render()}", flush=True)
     if options.output:
         report.write(options.output, datetime.now(), facts, done)
+    if options.update:
+        report.update(options.update, datetime.now(), facts, done)
     return 0
 
 

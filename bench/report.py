@@ -5,9 +5,10 @@ The terminal and the page use the same aligned Markdown table, which is also rea
 
 import os
 import platform
+import re
 import sysconfig
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 
@@ -94,3 +95,18 @@ def write(path: Path, when: datetime, facts: Mapping[str, str], tables: Sequence
     head = "\n".join(f"- {name}: {value}" for name, value in facts.items())
     body = "\n".join(table.render() for table in tables)
     path.write_text(f"{_PAGE_HEAD}\n- date: {when:%Y-%m-%d}\n{head}\n\n{body}")
+
+
+def update(path: Path, when: datetime, facts: Mapping[str, str], tables: Sequence[Table]) -> None:
+    """Replace the tables of a page that have these titles, and append the others."""
+    load = facts["load at start"].split()[0]
+    origin = (
+        f"This table is from a separate run on {when:%Y-%m-%d}, with {facts['redis']}, which began "
+        f"at a load of {load}."
+    )
+    head, *sections = re.split(r"(?m)^(?=## )", path.read_text())
+    by_heading = {section.splitlines()[0]: section for section in sections}
+    for table in (each for each in tables if each.lines):
+        dated = replace(table, note=f"{table.note}\n{origin}".strip())
+        by_heading[f"## {table.title}"] = dated.render()
+    path.write_text(head + "\n".join(f"{each.rstrip()}\n" for each in by_heading.values()))
