@@ -142,15 +142,15 @@ class Outgoing:
             pending.clear()
             report(keys)
 
-        def on_key() -> None:
+        def on_keys(count: int) -> None:
             nonlocal keys
-            keys += 1
+            keys += count
             if delay_s:
                 flush()
-                engine.host.sleep(delay_s)
+                engine.host.sleep(count * delay_s)
 
         version = engine.config.rdb_version
-        for command in snapshot.commands(db, self._task.slots, functions, version, on_key):
+        for command in snapshot.commands(db, self._task.slots, functions, version, on_keys):
             pending += command
             if len(pending) >= _WRITE_BYTES:
                 flush()

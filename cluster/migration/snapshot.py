@@ -1,10 +1,12 @@
 """The snapshot of a migration: the keys of some slots, as the commands that create them.
 
-A small collection is one RESTORE, which is the fastest form and keeps every detail, such as the
-idle times of a stream's consumers. A string or a large collection is written as in a rewritten AOF,
-so that no single command keeps the target busy for long. A value of a module is always one RESTORE.
+    short strings       one MSET for many of a slot, since a command costs more than such a key
+    small collections   one RESTORE each, which keeps every detail, such as a consumer's idle time
+    values of modules   one RESTORE each
+    all others          as in a rewritten AOF, so that no command keeps the target busy for long
 
-Keys that have expired are included, since the stream will have their DEL.
+PEXPIREAT follows for each key with a TTL. Keys that have expired are included, since the stream
+will have their DEL.
 """
 
 from __future__ import annotations
@@ -12,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.server import keys
+from pyredis.data.datatypes.base import ITEMS_MAX
 from pyredis.data.datatypes.module_type import ModuleType
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.strings import STRING_TYPES
@@ -21,34 +24,53 @@ from pyredis.protocol.resp import encode_command
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from pyredis.data.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database, Value
 
 RESTORE_ELEMENTS_MAX: Final = 512
+SHORT_STRING_BYTES: Final = 1024
 END: Final = encode_command((b"CLUSTER", b"SYNCSLOTS", b"SNAPSHOT-EOF"))
 
 
 def commands(
-    db: Database, slots: int, functions: bytes, rdb_version: int, on_key: Callable[[], None]
+    db: Database, slots: int, functions: bytes, rdb_version: int, on_keys: Callable[[int], None]
 ) -> Iterator[bytes]:
     """Yield the snapshot of ``slots`` in RESP. The data must not change meanwhile. O(keys).
 
-    ``functions`` is the reply to FUNCTION DUMP. ``on_key`` is called after each key.
+    ``functions`` is the reply to FUNCTION DUMP. ``on_keys`` gets the number of keys that have
+    been yielded since its last call.
     """
     # The clients of these slots may call functions, which belong to no slot.
     yield encode_command((b"FUNCTION", b"RESTORE", functions, b"REPLACE"))
     yield encode_command((b"SELECT", b"0"))
-    for key in keys.within(db, slots):
-        value = db.data[key]
-        datatype = type_of(value)
-        deadline_ms = db.expires.get(key)
-        is_string = type(value) in STRING_TYPES
-        is_small = not is_string and datatype.length(value) <= RESTORE_ELEMENTS_MAX
-        if is_small or isinstance(datatype, ModuleType):
-            payload = dump(value, rdb_version, compresses=False, key=key)
-            yield encode_command((b"RESTORE", key, b"%d" % (deadline_ms or 0), payload, b"ABSTTL"))
-        else:
-            yield from datatype.commands(key, value)
-            if deadline_ms is not None:
-                yield encode_command((b"PEXPIREAT", key, b"%d" % deadline_ms))
-        on_key()
+    for page in keys.pages(db, slots, ITEMS_MAX):
+        yield from _page_commands(db, page, rdb_version)
+        on_keys(len(page))
     yield END
+
+
+def _page_commands(db: Database, names: list[bytes], rdb_version: int) -> Iterator[bytes]:
+    """Yield the commands for some keys of one slot."""
+    pairs: list[bytes] = []  # the arguments of MSET
+    for key in names:
+        value = db.data[key]
+        if type(value) is int:
+            pairs += key, b"%d" % value
+        elif type(value) is bytes and len(value) <= SHORT_STRING_BYTES:
+            pairs += key, value
+        elif _is_restored(value):
+            payload = dump(value, rdb_version, compresses=False, key=key)
+            yield encode_command((b"RESTORE", key, b"0", payload))
+        else:
+            yield from type_of(value).commands(key, value)
+    if pairs:
+        yield encode_command((b"MSET", *pairs))
+    for key in names:
+        if key in db.expires:
+            yield encode_command((b"PEXPIREAT", key, b"%d" % db.expires[key]))
+
+
+def _is_restored(value: Value) -> bool:
+    if type(value) in STRING_TYPES:
+        return False
+    datatype = type_of(value)
+    return isinstance(datatype, ModuleType) or datatype.length(value) <= RESTORE_ELEMENTS_MAX

@@ -19,7 +19,7 @@ from pyredis.data.keyspace.indexes import all_keys
 from pyredis.data.structures.index import KeyIndex
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterable
+    from collections.abc import Collection, Iterable, Iterator
 
     from pyredis.data.keyspace.database import Database
     from pyredis.data.keyspace.keyspace import Keyspace
@@ -65,9 +65,23 @@ def slots_of(db: Database) -> int:
 def within(db: Database, slots: int) -> list[bytes]:
     """Return all keys in ``slots``, also hidden ones. O(n) without the slot index."""
     if isinstance(db.indexes.keys, SlotIndex):
-        by_slot = db.indexes.keys.by_slot
-        return [key for slot in by_slot if slots >> slot & 1 for key in by_slot[slot]]
+        index = db.indexes.keys.by_slot
+        return [key for slot in index if slots >> slot & 1 for key in index[slot]]
     return [key for key in db.data if slots >> slot_of(key) & 1]
+
+
+def pages(db: Database, slots: int, size: int) -> Iterator[list[bytes]]:
+    """Yield all keys in ``slots``, in lists of up to ``size`` keys that are in the same slot."""
+    unfinished: defaultdict[int, list[bytes]] = defaultdict(list)
+    for key in candidates(db, slots):
+        slot = slot_of(key)
+        page = unfinished[slot]
+        page.append(key)
+        if len(page) == size:
+            del unfinished[slot]
+            if contains(slots, slot):
+                yield page
+    yield from (page for slot, page in unfinished.items() if contains(slots, slot))
 
 
 def candidates(db: Database, slots: int) -> list[bytes]:
@@ -101,8 +115,8 @@ def count_visible(db: Database) -> int:
     """Return the number of keys outside the hidden slots. Builds the slot index if any is."""
     if not db.ks.hidden_slots:
         return len(db.data)
-    by_slot = _index(db).by_slot
-    return len(db.data) - sum(len(by_slot.get(slot, ())) for slot in members(db.ks.hidden_slots))
+    index = _index(db).by_slot
+    return len(db.data) - sum(len(index.get(slot, ())) for slot in members(db.ks.hidden_slots))
 
 
 def some(db: Database, slot: int, limit: int) -> list[bytes]:

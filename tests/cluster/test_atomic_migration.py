@@ -308,13 +308,13 @@ def test_hidden_keys_and_fields_do_not_expire(shards: Shards) -> None:
 def test_a_field_that_expires_before_the_snapshot_arrives_can_still_be_persisted() -> None:
     shards = Shards()
     shards.fill()
-    shards.source("HSETEX", key("hash"), "PX", 1000, "FIELDS", 1, "kept", 1)
+    shards.source("HSETEX", key("hash", LAST), "PX", 1000, "FIELDS", 1, "kept", 1)
     shards.begin()
-    assert key("hash") not in shards.target.stored
-    shards.source("HPERSIST", key("hash"), "FIELDS", 1, "kept")
+    assert key("hash", LAST) not in shards.target.stored
+    shards.source("HPERSIST", key("hash", LAST), "FIELDS", 1, "kept")
     shards.wait(2000)
     shards.release()
-    assert shards.target("HGET", key("hash"), "kept") == b"1"
+    assert shards.target("HGET", key("hash", LAST), "kept") == b"1"
 
 
 @pytest.mark.parametrize("policy", ["allkeys-lru", "allkeys-random", "volatile-ttl", "noeviction"])
