@@ -22,6 +22,7 @@ from pyredis.commands.args import subcommand_error
 from pyredis.commands.help import help_reply
 from pyredis.commands.table import command_modules
 from pyredis.config.config import encode
+from pyredis.engine.sessions.session import Block
 from pyredis.protocol.pattern_slots import cross_slot_sort_options
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
@@ -51,7 +52,6 @@ _ASSIGNMENTS: Final[dict[str, Callable[..., Reply]]] = {
 }
 """The subcommands that cancel a migration of the slots that they change."""
 _TIMELESS: Final[dict[str, Callable[..., Reply]]] = {
-    "COUNTKEYSINSLOT": lambda ctx, slot: status.countkeysinslot(ctx.node.service.cluster, slot),
     "GETKEYSINSLOT": lambda ctx, slot, count: status.getkeysinslot(
         ctx.node.service.cluster, slot, count
     ),
@@ -84,6 +84,7 @@ def _overrides() -> dict[str, Override]:
         **{f"CLUSTER {name}": partial(_assign, each) for name, each in _ASSIGNMENTS.items()},
         **{f"CLUSTER {name}": each for name, each in _TIMELESS.items()},
         **{f"CLUSTER {name}": _handler_with_ports(each) for name, each in _WITH_PORTS.items()},
+        "CLUSTER COUNTKEYSINSLOT": _countkeysinslot,
         "CLUSTER HELP": lambda ctx: help_reply(ctx, "CLUSTER"),
         "CLUSTER INFO": _info,
         "CLUSTER MEET": _meet,
@@ -94,7 +95,7 @@ def _overrides() -> dict[str, Override]:
         "CLUSTER SLOTS": _slots,
         "CLUSTER SYNCSLOTS": migration.syncslots,
         "TRIMSLOTS": migration.trimslots,
-        "DBSIZE": lambda ctx: keys.count_visible(ctx.db),
+        "DBSIZE": _dbsize,
         "ASKING": asking,
         "READONLY": readonly,
         "READWRITE": readwrite,
@@ -195,6 +196,25 @@ def _assign(function: Callable[..., Reply], ctx: ClusterContext, *arguments: byt
         return reply
 
     return _perform(ctx, assign)
+
+
+def _dbsize(ctx: ClusterContext) -> Reply | Block:
+    if not ctx.ks.hidden_slots:
+        return len(ctx.db.data)
+    return _with_slot_index(ctx, partial(keys.count_visible, ctx.db))
+
+
+def _countkeysinslot(ctx: ClusterContext, slot: bytes) -> Reply | Block:
+    cluster = ctx.node.service.cluster
+    return _with_slot_index(ctx, partial(cluster.server.count_keys, status.counted_slot(slot)))
+
+
+def _with_slot_index(ctx: ClusterContext, count: Callable[[], int]) -> Reply | Block:
+    """Return ``count()``, or let the client wait for the next time slice of the index's build."""
+    if not ctx.db.data or keys.prepare_index(ctx.db, ctx.engine.clock_ns):
+        return count()
+    # A transaction or script cannot wait. It gets the timeout reply, which builds the rest at once.
+    return Block((), 0, on_timeout=count, retry_ms=ctx.monotonic_ms + 1)
 
 
 def _info(ctx: ClusterContext) -> Reply:

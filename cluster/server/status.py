@@ -241,15 +241,12 @@ def _link(cluster: Cluster, direction: bytes, node: KnownNode, link: Link) -> Ma
 # Keys by slot
 
 
-def countkeysinslot(cluster: Cluster, text: bytes) -> Reply:
-    """Return the number of local keys in a slot: CLUSTER COUNTKEYSINSLOT slot.
-
-    Raises Error for an invalid slot.
-    """
+def counted_slot(text: bytes) -> int:
+    """Parse the argument of CLUSTER COUNTKEYSINSLOT. Raises Error for an invalid slot."""
     slot = integer(text)
     if not 0 <= slot < slots.SLOTS:
         raise Error("ERR Invalid slot")
-    return cluster.server.count_keys(slot)
+    return slot
 
 
 def getkeysinslot(cluster: Cluster, slot_text: bytes, count_text: bytes) -> Reply:

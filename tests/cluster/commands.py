@@ -34,7 +34,6 @@ COMMANDS: dict[str, Callable[..., Any]] = {
         name.upper().replace("_", "-"): getattr(status, name)
         for name in (
             "count_failure_reports",
-            "countkeysinslot",
             "getkeysinslot",
             "info",
             "links",
@@ -46,6 +45,7 @@ COMMANDS: dict[str, Callable[..., Any]] = {
             "slot_stats",
         )
     },
+    "COUNTKEYSINSLOT": lambda view, slot: view.server.count_keys(status.counted_slot(slot)),
     "SLOTS": status.slot_ranges,
     "KEYSLOT": lambda _, key: slots.slot_of(key),
 }

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from itertools import count
 from random import Random
+
+import pytest
 
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server import keys
 from pyredis.data.keyspace.indexes import all_keys
 from pyredis.data.keyspace.keyspace import Keyspace
+from tests.support.cluster_node import start
 
 
 def test_the_slot_index_matches_the_keyspace() -> None:
@@ -40,3 +44,25 @@ def test_the_slot_index_matches_the_keyspace() -> None:
     assert keys.count(db, slot) > 0  # there is an index again
     db.clear()
     assert keys.count(db, slot) == keys.slots_of(db) == 0
+
+
+@pytest.mark.parametrize("words", ["DBSIZE", "CLUSTER COUNTKEYSINSLOT 3300"])
+def test_only_the_client_that_counts_waits_for_the_index(words: str) -> None:
+    client = start()
+    db, other = client.engine.ks.dbs[0], client.another()
+    for number in range(5000):
+        db.put(b"{b}%d" % number, b"x")
+    db.put(b"a", b"hidden")
+    db.ks.hidden_slots = 1 << slot_of(b"a")
+    client.engine.clock_ns = count(step=6_000_000).__next__  # A time slice has one step.
+    client.send(*words.split())
+    assert not client.replies()
+    for name in (b"{b}0", b"{b}4998", b"{b}4999"):
+        db.remove(name)
+    for name in (b"{b}4999", b"{b}new"):
+        db.put(name, b"x")
+    assert other("PING") == b"PONG"
+    assert not client.replies()
+    assert other.raw(f"MULTI\r\n{words}\r\nEXEC\r\n".encode()).endswith(b":4999\r\n")
+    client.tick(1)
+    assert client.replies() == [4999]
