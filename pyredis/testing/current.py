@@ -5,11 +5,12 @@ The plugin imports this module in every run of pytest, so it imports nothing of 
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable
 from os import urandom
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakValueDictionary
+
+from pyredis.testing.timeline import Timeline
 
 if TYPE_CHECKING:
     from pyredis.testing.originals import Thread
@@ -26,8 +27,8 @@ shuffled: list[object] = []
 cleanups: list[Callable[[], object]] = []
 """Functions that undo the running test's faults and clock changes; its servers may outlive it."""
 
-log: Final[deque[str]] = deque(maxlen=40)
-"""The last lines that the servers of this process have logged during the running test."""
+timeline: Final = Timeline()
+"""What the servers of this process have logged during the running test, and their faults."""
 
 actions: Final[dict[Thread, object]] = {}
 """The threads that watch running actions of faults, with their runtimes. A thread ends when its

@@ -49,6 +49,10 @@ class Kind(enum.Enum):
     PAUSE = "hang"
 
 
+_LASTING: Final = (Kind.REFUSE, Kind.IGNORE, Kind.DELAY, Kind.NO_MEMORY, Kind.PAUSE)
+"""The faults that affect a whole server until they end."""
+
+
 class Effect(NamedTuple):
     """The parameter of a fault. Each ``Kind`` uses at most one of the fields."""
 
@@ -204,6 +208,10 @@ class NodeFault(CheckedFault):
             self.to_skip -= 1
             return False
         self.hit(call)
+        if self.kind is not Kind.RECORD:
+            for node in self.nodes:
+                if call.port in (node.engine.config.port, node.engine.config.tls_port):
+                    node.report_fault(f"{self.kind.value} hits {call.full_name}")
         if len(self.hits) == self.trigger.get("times", 1):
             for node in self.nodes:
                 node.armed.remove(self)
@@ -576,6 +584,8 @@ class Faults:
             fault = NodeFault(self, kind, effect, trigger)
             for node in self._nodes:
                 node.armed.append(fault)
+                if kind is Kind.DROP_ALL or kind in _LASTING:
+                    node.report_fault(kind.value)
                 if kind is Kind.DROP_ALL and node.drop_clients(reset=effect.resets):
                     fault.fire()
         return fault
@@ -616,6 +626,8 @@ class Faults:
                 for node in self._nodes:
                     if fault in node.armed:
                         node.armed.remove(fault)
+                        if fault.kind in _LASTING:
+                            node.report_fault(f"end of {fault.kind.value}")
 
 
 def _delay_ms(duration: datetime.timedelta | float, units: dict[str, float]) -> int:

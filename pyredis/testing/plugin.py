@@ -195,7 +195,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Iterator[None]:
 def pytest_runtest_setup(item: Any) -> None:
     """Prepare the session's server before the test's first fixture of function scope."""
     current.shuffled.clear()
-    current.log.clear()
+    current.timeline.clear()
     if hasattr(item, "_fixtureinfo") and _shares_server(item):
         # An autouse fixture would slow down the tests of all who do not use this plugin.
         names, definitions = item.fixturenames, item._fixtureinfo.name2fixturedefs
@@ -269,18 +269,18 @@ def _end_phase(phase: str, *, has_failed: bool) -> None:
 
 def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
     """Yield the titles and the texts of the sections for a failure's report."""
-    log = list(current.log)
+    log = current.timeline.lines()
     has_shuffled = bool(current.shuffled)
     for name, server in _reported_servers(item).items():
         if commands := server.commands[-_REPORTED_COMMANDS:]:
             yield f"Last commands of {name}", "\n".join(map(str, commands))
         if server is current.session:
-            log += (f"{server.port}: {line}" for line in server.log[-_REPORTED_LINES:])
+            log += (f"port {server.port}  {line}" for line in server.log[-_REPORTED_LINES:])
             has_shuffled |= server.call("describe", "has_shuffled")
             if undone := server.resets.explain(item.nodeid, server.commands):
                 yield "Undone on the session's server", undone
     if log:
-        yield "Log of the servers, by port", "\n".join(log)
+        yield "Log of the servers (seconds; >>> is a fault)", "\n".join(log)
     if has_shuffled:
         advice = f"The servers have made random choices: --pyredis-seed={current.seed}"
         yield current.SEED_SECTION, advice

@@ -30,6 +30,7 @@ from pyredis.testing import current
 from pyredis.testing.clock import MovableClock, Time, real_ns
 from pyredis.testing.errors import UsageError
 from pyredis.testing.originals import get_ident
+from pyredis.testing.timeline import Entry, Origin
 
 if TYPE_CHECKING:
     from pyredis.testing.listener import Listener
@@ -121,10 +122,30 @@ class Runtime:
         self.listener: Listener | None = None
         self.order = order  # None: replies are not shuffled
         self.closed = False
+        self.origin = Origin()  # of its lines in the report of a failed test
+        self._keep_entry: Callable[[Entry], None] = current.timeline.add
         self._changed = _Condition(self.lock)  # under gevent, waiting lets other greenlets run
         self._sleepers = 0
         self._running = 0  # the identifier of the thread that is inside ``run``, if any
         RUNTIMES.add(self)
+
+    def report(self, port: int, text: str, *, is_fault: bool) -> None:
+        """Keep a node's log line or fault for the report of a failed test; port 0 means all."""
+        self._keep_entry(Entry(self.origin, self.clock.monotonic_ms(), port, text, is_fault))
+
+    @contextlib.contextmanager
+    def unreported(self) -> Iterator[None]:
+        """Keep what happens in a ``with`` block out of that report, unless the block fails."""
+        entries: list[Entry] = []
+        self._keep_entry = entries.append
+        try:
+            yield
+        except BaseException:
+            for entry in entries:
+                current.timeline.add(entry)
+            raise
+        finally:
+            self._keep_entry = current.timeline.add
 
     @property
     def time(self) -> Time:

@@ -118,6 +118,7 @@ class ServerHandle(Endpoint):
             UsageError: The server cannot save its data or cannot start, or it has been closed.
         """
         with self._runtime.changing():
+            self._node.report_fault("restart" if keep_data else "restart without data")
             if not keep_data:
                 self._node.erase()
             self._node.restart()
@@ -131,6 +132,7 @@ class ServerHandle(Endpoint):
             UsageError: The server has been closed.
         """
         with self._runtime.changing():
+            self._node.report_fault("kill")
             self._node.kill()
 
 

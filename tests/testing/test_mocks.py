@@ -70,6 +70,6 @@ def test_a_report_has_the_log_and_survives_an_error_of_its_own(run_pytest_here: 
             assert False
     """
     output = run_pytest_here(source).stdout
-    assert "\n6379: abc\n" in output
+    assert "  port 6379  abc\n" in output
     assert "They are not available: AttributeError" in output
     assert " 2 failed in " in output

@@ -419,7 +419,7 @@ def test_the_end_of_its_process_fails_tests_but_not_pytest(run_pytest: RunPytest
         def test_later(): ...
     """
     output = run_pytest(source, "-opyredis_env=URL").stdout
-    assert ": abc\n" in output
+    assert "  abc\n" in output
     assert "The process of the session's server has ended." in output
     assert "INTERNALERROR" not in output
 

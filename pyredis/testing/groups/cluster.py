@@ -128,6 +128,9 @@ class Cluster(InProcessGroup):
         for node in nodes[:shards]:
             node._node.later(partial(_parts(node).replication.request_acks, urgent=True))
 
+    def _id_of(self, node: GroupNode) -> str:
+        return _id(node)
+
     def _why_incomplete(self) -> str:
         knows_all = all(len(_view(node).nodes) == len(self._nodes) for node in self._nodes)
         return "" if knows_all else "the nodes do not know each other"
@@ -295,6 +298,7 @@ class Cluster(InProcessGroup):
             if not candidates:
                 raise UsageError(f"{old.name} has no running replica.")
             new = candidates[0] if to is None else self.node(to)
+            old._node.report_fault(f"switch_primary to {new.name}")
             new._call("CLUSTER", "FAILOVER")
         self._wait_until(lambda: "" if new in self._owners() else f"{new.name} has not taken over")
         self.settle()
@@ -330,6 +334,7 @@ class Cluster(InProcessGroup):
                 raise UsageError(
                     f"Slot {slot} can only move to a primary other than {source.name}."
                 )
+            source._node.report_fault(f"begin_slot_move of slot {slot} to {target.name}")
             move = SlotMove(self, slot, source, target)
             if keys is None:
                 present = sorted(move._remaining_keys())

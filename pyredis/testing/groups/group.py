@@ -63,6 +63,7 @@ class GroupNode(ServerHandle):
     ) -> None:
         super().__init__(group._runtime, sock, HOST, settings, lambda: make_kind(self._links))
         self._name = name
+        group._runtime.origin.names_by_port[self.port] = name
         self._group = group
         self._clients = group._clients
         self._async_clients = group._async_clients
@@ -156,7 +157,8 @@ class GroupNode(ServerHandle):
             if self.role != "replica":
                 raise UsageError(f"{self.name} is a {self.role}, and only a replica can lag.")
             miss_message = f"The lag of {self.name} never fired; it has held back no write."
-            fault = self._group._fault(lags.pop, miss_message, optional=optional)
+            what = f"lag of {self.name}" + ("" if is_endless else f" by {lag_ms} ms")
+            fault = self._group._fault(what, lags.pop, miss_message, optional=optional)
             lags[fault] = Lag(self._node, primary_address(self._node), lag_ms)
         return fault
 
@@ -174,11 +176,12 @@ class GroupNode(ServerHandle):
             UsageError: The node cannot save its data or cannot start, or the group has been closed.
         """
         with self._group._changing():
+            self._node.report_fault("restart" if keep_data else "restart without data")
             if keep_data:
                 self._node.resume()
             else:
                 self._node.lose_data()
-            super().restart()
+            self._node.restart()
 
     def _follows(self, primary: GroupNode) -> bool:
         """Return whether this node replicates ``primary``, as far as its lag allows."""
@@ -244,7 +247,7 @@ class InProcessGroup(Closing):
             if "tls-cert-file" in settings:
                 settings["tls-replication"] = True
             self._add_nodes(settings)
-            with self._changing():
+            with self._changing(), self._forming():
                 for node in self._nodes:
                     node._start()
                 self._begin()
@@ -274,6 +277,10 @@ class InProcessGroup(Closing):
         """Return what ``settle`` still has to wait for, or ""."""
         raise NotImplementedError
 
+    def _id_of(self, node: GroupNode) -> str:
+        """Return the ID by which the logs of the other nodes mention a node; "" if none."""
+        return ""
+
     def _login(self, node: GroupNode) -> tuple[str, ...]:
         """Return the arguments of AUTH for an operator of a node; empty if it needs none."""
         return self._credentials
@@ -288,6 +295,15 @@ class InProcessGroup(Closing):
         sock = self._cleanup.enter_context(bind(HOST, port))
         self._nodes.append(GroupNode(self, name, sock, settings, make_kind))
         return self._nodes[-1]
+
+    @contextlib.contextmanager
+    def _forming(self) -> Iterator[None]:
+        """Keep the many log lines of the group's start out of the report of a failed test."""
+        runtime = self._runtime
+        with runtime.unreported():
+            yield
+        runtime.origin.names_by_id |= {self._id_of(node): node.name for node in self._nodes}
+        runtime.report(0, "has started", is_fault=False)
 
     def _begin(self) -> None:
         self._runtime.horizon_ms = max(SIMULATED_MIN_MS, 2 * self._failure_timeout_ms())
@@ -343,11 +359,15 @@ class InProcessGroup(Closing):
             yield
             self._network.release()
 
-    def _fault(self, undo: _Undo, miss_message: str, *, optional: bool) -> CheckedFault:
+    def _fault(self, what: str, undo: _Undo, miss_message: str, *, optional: bool) -> CheckedFault:
+        """Return a fault that begins now. The report of a failed test calls it ``what``."""
+        self._runtime.report(0, what, is_fault=True)
+
         def end(_: Fault) -> None:
             with self._runtime.lock:
                 if fault in self._faults and not self._runtime.closed:
                     with self._changing():
+                        self._runtime.report(0, f"end of the {what}", is_fault=True)
                         self._faults.discard(fault)
                         self._runtime.unfired.pop(fault, None)
                         undo(fault)
@@ -362,7 +382,8 @@ class InProcessGroup(Closing):
         """Return the fault of a partition or a pause."""
         names = ", ".join(each.name for each in nodes)
         why = "no client has sent anything meanwhile, and no time has passed"
-        fault = self._fault(undo, f"The {what} of {names} never fired; {why}.", optional=optional)
+        subject = f"{what} of {names}"
+        fault = self._fault(subject, undo, f"The {subject} never fired; {why}.", optional=optional)
         self._runtime.unfired[fault] = self._runtime.clock.monotonic_ms()
         return fault
 
@@ -502,7 +523,7 @@ class InProcessGroup(Closing):
             MissedFault: A fault has never fired. If a fault's action or ``where`` has raised an
                 exception, that is raised instead.
         """
-        with self._changing():
+        with self._changing(), self._forming():
             for node in self._nodes:
                 node._node.kill()
             self.heal()

@@ -119,6 +119,7 @@ class RaftGroup(NamedGroup):
         check_no_task_waits("asyncio.to_thread(group.switch_primary)")
         with self._changing():
             old = self.primary
+            old._node.report_fault("switch_primary")
             old._call("FAILOVER")
         self.settle()
         if self.primary is old:

@@ -130,6 +130,10 @@ class SentinelGroup(NamedGroup):
             own = shared | self._sentinel_settings | {"sentinel": lines}
             self._add(f"sentinel-{number}", port, own, _InProcessSentinel)
 
+    def _id_of(self, node: GroupNode) -> str:
+        parts = node._node.parts
+        return parts.service.machine.settings.my_id if isinstance(parts, SentinelNode) else ""
+
     def _form(self) -> None:
         """Let the Sentinels' first INFO find the replicas; the next one comes ten seconds later."""
         primary, *replicas = self._nodes[: len(self._ports)]
@@ -201,6 +205,7 @@ class SentinelGroup(NamedGroup):
             if leader is None:
                 raise UsageError(f"No Sentinel reaches {old.name}; call settle() to replace it.")
             options = ["COORDINATED"] if coordinated else []
+            old._node.report_fault("switch_primary")
             leader._call("SENTINEL", "FAILOVER", self._name, *options)
         self.settle()
         if self.primary is old:
