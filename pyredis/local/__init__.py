@@ -17,6 +17,7 @@ Every server gets a free port and its own directory. Leaving the ``with`` block 
 and removes their files. Any server can be pyredis, Redis or another compatible program.
 
     ports.py      free ports
+    addresses.py  host names, and this machine's addresses
     waiting.py    polling with a timeout
     process.py    one process: start, call, pause, kill, restart
     layout.py     the configuration files of a deployment

@@ -127,10 +127,10 @@ class LocalCluster(LocalGroup):
             for shard in shards
         ]
         super().__init__(layout.clustered(placed, node_timeout_ms, directives), folder)
-        by_endpoint = {each.node.endpoint: each for each in self.members}
+        by_endpoint = {each.node.client_endpoint: each for each in self.members}
         self.shards = []
         for shard, (first, last) in zip(placed, divide_slots(len(placed)), strict=True):
-            primary, *replicas = (by_endpoint[node.endpoint] for node in shard)
+            primary, *replicas = (by_endpoint[node.client_endpoint] for node in shard)
             self.shards.append(Shard(primary, replicas, tag_of((first + last) // 2).decode()))
 
     def is_stable(self) -> bool:

@@ -344,7 +344,8 @@ class LocalRaftGroup(LocalGroup):
 def follows(replica: Member, primary: Member) -> bool:
     """Return whether ``replica`` has finished its synchronization with ``primary``."""
     role = replica.call("ROLE")
-    return bool(role[:4] == [b"slave", primary.host.encode(), primary.port, b"connected"])
+    host = primary.node.peer_host.encode()
+    return bool(role[:4] == [b"slave", host, primary.port, b"connected"])
 
 
 def _has_caught_up(member: dict[str, str], leader: dict[str, str]) -> bool:

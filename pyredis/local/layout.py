@@ -10,10 +10,11 @@ Failover therefore works even if the primary is killed in the first second.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from pyredis.base.system.interpreter import python_command
+from pyredis.local.addresses import is_ip
 from pyredis.local.ports import HOST
 from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.nodes import InitialNode, nodes_conf
@@ -28,6 +29,7 @@ REDIS_SENTINEL: Final[Program] = ("redis-sentinel",)
 
 GROUP_NAME: Final = "mymaster"  # the name that Redis' documentation uses
 _DATA_DIRECTIVES: Final = ('save ""', "repl-diskless-sync-delay 0")
+_HOSTNAME_OPTIONS: Final = ("resolve-hostnames yes", "announce-hostnames yes")
 _ANONYMOUS: Final = Target()
 
 # The stages in which the nodes of a layout start.
@@ -50,6 +52,8 @@ class NodeSpec(NamedTuple):
         stage: It is started once all nodes of lower stages are ready.
         run_id: The ID of a Sentinel or a cluster node.
         nodes_conf: The initial contents of nodes.conf, for a cluster node.
+        announced_host: The IP address or the name to which clients are sent, if that is not
+            ``host``. Except in a cluster, the other nodes connect to it too.
     """
 
     program: Program
@@ -62,11 +66,27 @@ class NodeSpec(NamedTuple):
     stage: int = 0
     run_id: str = ""
     nodes_conf: str = ""
+    announced_host: str = ""
+
+    @property
+    def client_host(self) -> str:
+        """The host to which clients are sent."""
+        return self.announced_host or self.host
+
+    @property
+    def client_endpoint(self) -> str:
+        """The address to which clients are sent, as ``host:port``."""
+        return f"{self.client_host}:{self.port}"
+
+    @property
+    def peer_host(self) -> str:
+        """The host by which the other nodes know it. Only a cluster can tell clients another."""
+        return self.host if self.nodes_conf else self.client_host
 
     @property
     def endpoint(self) -> str:
-        """The listening address, as ``host:port``."""
-        return f"{self.host}:{self.port}"
+        """The address by which the other nodes know it, as ``host:port``."""
+        return f"{self.peer_host}:{self.port}"
 
     @property
     def target(self) -> Target:
@@ -80,9 +100,9 @@ def replicated(servers: Sequence[NodeSpec], directives: Iterable[str] = ()) -> l
     primary = servers[0]
     nodes = []
     for index, node in enumerate(servers):
-        lines = [f"replica-announce-ip {node.host}", *common]
+        lines = [f"replica-announce-ip {node.peer_host}", *common]
         if index:
-            lines.append(f"replicaof {primary.host} {primary.port}")
+            lines.append(f"replicaof {primary.peer_host} {primary.port}")
         lines += node.directives
         name = f"node-{index + 1}"
         stage = _REPLICAS if index else _PRIMARIES
@@ -98,28 +118,31 @@ def monitoring(
     failover_timeout_ms: int,
     options: Iterable[str] = (),
     hostname: str = "",
+    group_name: str = GROUP_NAME,
 ) -> list[NodeSpec]:
     """Return the layout of Sentinels that monitor ``servers``, of which the first is the primary.
 
     ``options`` are Sentinel directives without the leading word ``sentinel``. With ``hostname``,
     the Sentinels know all servers by that name instead of their IP addresses.
     """
-    primary, *replicas = (f"{hostname or node.host} {node.port}" for node in servers)
+    primary, *replicas = (f"{hostname or node.peer_host} {node.port}" for node in servers)
+    has_names = not all(is_ip(node.peer_host) for node in (*servers, *sentinels))
     common = [
-        f"monitor {GROUP_NAME} {primary} {quorum}",
-        f"down-after-milliseconds {GROUP_NAME} {down_after_ms}",
-        f"failover-timeout {GROUP_NAME} {failover_timeout_ms}",
-        *(f"known-replica {GROUP_NAME} {replica}" for replica in replicas),
+        *(_HOSTNAME_OPTIONS if has_names else ()),
+        f"monitor {group_name} {primary} {quorum}",
+        f"down-after-milliseconds {group_name} {down_after_ms}",
+        f"failover-timeout {group_name} {failover_timeout_ms}",
+        *(f"known-replica {group_name} {replica}" for replica in replicas),
         *options,
     ]
     nodes = []
     for index, node in enumerate(sentinels):
         peers = [
-            f"known-sentinel {GROUP_NAME} {peer.host} {peer.port} {_run_id(peer)}"
+            f"known-sentinel {group_name} {peer.peer_host} {peer.port} {_run_id(peer)}"
             for peer in sentinels
             if peer is not node
         ]
-        lines = [f"myid {_run_id(node)}", f"announce-ip {node.host}", *common, *peers]
+        lines = [f"myid {_run_id(node)}", f"announce-ip {node.peer_host}", *common, *peers]
         nodes.append(
             node._replace(
                 name=f"sentinel-{index + 1}",
@@ -145,7 +168,7 @@ def clustered(
         f"cluster-node-timeout {node_timeout_ms}",
         *directives,
     )
-    initial = [[InitialNode(_run_id(n), n.host, n.port) for n in shard] for shard in shards]
+    initial = [list(map(_initial_node, shard)) for shard in shards]
     ranks = range(max(map(len, shards)))
     ordered = [shard[rank] for rank in ranks for shard in shards if rank < len(shard)]
     return [
@@ -153,12 +176,24 @@ def clustered(
             name=f"node-{index + 1}",
             stage=_PRIMARIES if index < len(shards) else _REPLICAS,
             run_id=_run_id(node),
-            directives=(f"cluster-announce-ip {node.host}", *common, *node.directives),
+            directives=(*_cluster_announcements(node), *common, *node.directives),
             # Without shard IDs, which Redis 7.0 would take for a host name.
             nodes_conf=nodes_conf(initial, _run_id(node), with_shard_ids=False),
         )
         for index, node in enumerate(ordered)
     ]
+
+
+def _initial_node(node: NodeSpec) -> InitialNode:
+    # Without its host name in the file, a node would be shown to clients as "?" until it pings.
+    return InitialNode(_run_id(node), node.host, node.port, node.announced_host)
+
+
+def _cluster_announcements(node: NodeSpec) -> Iterator[str]:
+    yield f"cluster-announce-ip {node.host}"
+    if node.announced_host:
+        yield f"cluster-announce-hostname {node.announced_host}"
+        yield "cluster-preferred-endpoint-type hostname"
 
 
 def raft_group(
@@ -171,12 +206,15 @@ def raft_group(
         f"raft-election-timeout {election_timeout_ms}",
         *directives,
     )
-    return [
-        node._replace(name=f"node-{index + 1}", directives=(*common, *node.directives))
-        for index, node in enumerate(members)
-    ]
+    nodes = []
+    for index, node in enumerate(members):
+        # A member finds itself in raft-nodes by this host, or else by its listening address.
+        own = [f"replica-announce-ip {node.announced_host}"] if node.announced_host else []
+        lines = (*own, *common, *node.directives)
+        nodes.append(node._replace(name=f"node-{index + 1}", directives=lines))
+    return nodes
 
 
 def _run_id(node: NodeSpec) -> str:
     """Derive an ID from the address, so that the files of an earlier run stay valid."""
-    return hashlib.sha1(node.endpoint.encode()).hexdigest()
+    return hashlib.sha1(node.client_endpoint.encode()).hexdigest()

@@ -58,11 +58,11 @@ def free_group_port() -> int:
 
 def can_bind(host: str, port: int = 0) -> bool:
     """Return whether a socket can be bound to this address; port 0 tests only the host."""
-    with socket.socket() as probe:
-        try:
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
             probe.bind((host, port))
-        except OSError:
-            return False
+    except OSError:
+        return False
     return True
 
 

@@ -96,6 +96,7 @@ class InitialNode(NamedTuple):
     node_id: str
     host: str
     port: int
+    hostname: str = ""  # the one that it announces, if any
 
 
 def divide_slots(shard_count: int) -> list[tuple[int, int]]:
@@ -116,8 +117,8 @@ def nodes_conf(
     ranges = divide_slots(len(shards))
     for epoch, (shard, (first, last)) in enumerate(zip(shards, ranges, strict=True), 1):
         primary_id = shard[0].node_id
-        extra = f",,shard-id={primary_id[::-1]}" if with_shard_ids else ""
-        for node_id, host, port in shard:
+        shard_id = f"shard-id={primary_id[::-1]}" if with_shard_ids else ""
+        for node_id, host, port, hostname in shard:
             flags = "slave"
             primary = primary_id
             slots = ""
@@ -127,7 +128,7 @@ def nodes_conf(
                 slots = f" {first}-{last}"
             if node_id == own_id:
                 flags = f"myself,{flags}"
-            address = f"{host}:{port}@{port + BUS_PORT_OFFSET}{extra}"
+            address = f"{host}:{port}@{port + BUS_PORT_OFFSET},{hostname},{shard_id}".rstrip(",")
             lines.append(f"{node_id} {address} {flags} {primary} 0 0 {epoch} connected{slots}")
     lines.append(f"vars currentEpoch {len(shards)} lastVoteEpoch 0")
     return "\n".join(lines) + "\n"

@@ -257,7 +257,8 @@ class ObservedGroup(ABC):
 
     def ip_and_port(self, name: str) -> str:
         """Return the ``IP port`` by which its peers know a node."""
-        return f"{self.processes[name].host} {self.processes[name].port}"
+        node = self.processes[name].node
+        return f"{node.peer_host} {node.port}"
 
 
 def exit_reason(process: Member) -> str:

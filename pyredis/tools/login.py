@@ -196,6 +196,15 @@ def locate_with_data_login(
     return target, group
 
 
+def own_hosts(group: control.Description) -> dict[str, str]:
+    """Return the host at which this machine reaches each ``host:port`` of a group's nodes.
+
+    The name that ``pyredis up --host`` announces may resolve only for its clients.
+    """
+    targets = {name: Target(*fields) for name, fields in group["targets"].items()}
+    return {address: targets[name].host for address, name in group["addresses"].items()}
+
+
 def _from_options(options: argparse.Namespace) -> Target:
     password = os.environ.get("REDISCLI_AUTH", "") if options.password is None else options.password
     # Unlike in redis-cli, a forgotten --tls does not send the password in clear.
@@ -274,11 +283,11 @@ def _member_named(name: str, port: int) -> tuple[Target, control.Description] | 
 def _member_at(target: Target) -> tuple[Target, control.Description] | None:
     """Return the node of a running group that listens at a target's address, and that group."""
     host = _DEFAULT.host if target.host == "localhost" else target.host
-    if host.startswith("127.") and not target.unix_path:
+    if not target.unix_path:
         with contextlib.suppress(ToolError):
             for home in control.running():
                 for node in control.nodes_of(home):
-                    if (node.host, node.port) == (host, target.port):
+                    if node.port == target.port and node.is_at(host):
                         group = control.describe(home)
                         return Target(*group["targets"][node.name]), group
     return None

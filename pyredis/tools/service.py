@@ -35,6 +35,7 @@ from pyredis.replication.copies import wait_limit_ms
 from pyredis.tools.cluster import rejoin
 from pyredis.tools.cluster.views import View, read_view
 from pyredis.tools.console import Arguments, ToolError, cause, exit_on_signals
+from pyredis.tools.up import control
 
 Role = Literal["node", "sentinel", "cluster"]
 ROLES: Final[tuple[Role, ...]] = get_args(Role)
@@ -54,7 +55,8 @@ Run a server under Docker or Kubernetes, with its files in the working directory
 
   start      write the configuration for the server's current role, and run the server
   live       exit with 0 if the server answers PING, even with an error such as LOADING
-  ready      exit with 0 if it can serve clients
+  ready      exit with 0 if it can serve clients; in a container that runs "pyredis up" instead,
+             once that group has started
   handover   before a node of a Sentinel group stops: a primary switches to a replica that stays,
              without losing writes; a replica waits for a primary that is stopping too
 
@@ -601,6 +603,15 @@ def _request_failover(settings: Settings, sentinels: Iterable[str], *options: st
         return
 
 
+def _groups() -> list[control.Description]:
+    """Return the running groups of ``pyredis up``. Raises ToolError if one does not respond."""
+    try:
+        homes = control.running()
+    except ToolError:
+        return []
+    return [control.describe(home) for home in homes]
+
+
 def main(arguments: list[str], program: str = "pyredis service") -> int:
     """Run ``pyredis service``, and return the exit status. Raises ToolError or ClientError."""
     actions = {"live": live, "ready": ready, "handover": handover}
@@ -614,6 +625,11 @@ def main(arguments: list[str], program: str = "pyredis service") -> int:
     parsed = parser.parse_args(arguments)
     if parsed.options and parsed.command != "start":
         parser.error(f"{parsed.command} takes no options")
+    if parsed.command == "ready" and "PYREDIS_NAME" not in os.environ and (groups := _groups()):
+        # The faults that the user injects later do not make the container unhealthy.
+        if not all(group["is_ready"] for group in groups):
+            raise ToolError("The group is still starting.")
+        return 0
     settings = read_settings(os.environ)
     if parsed.command == "start":
         return start(settings, parsed.options)

@@ -19,7 +19,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple
 
 from pyredis.base.printing import echo
-from pyredis.local import GROUP_NAME
 from pyredis.protocol.client.blocking import (
     Client,
     ClientError,
@@ -51,10 +50,9 @@ group has a problem.
 """
 _QUESTIONS: Final = {
     "cluster": ("Cluster", ("CLUSTER", "WHY")),
-    "sentinel": (f"Group {GROUP_NAME}", ("SENTINEL", "WHY", GROUP_NAME)),
     "raft": ("Raft group", ("RAFT", "WHY")),
 }
-"""For each kind of group: the title of the answers, and the command."""
+"""For each kind of group without Sentinels: the title of the answers, and the command."""
 
 
 class Question(NamedTuple):
@@ -70,16 +68,14 @@ class Question(NamedTuple):
 def question_for_group(group: control.Description) -> Question:
     """Return the question for a group of ``pyredis up``. Raises ToolError."""
     nodes = group["nodes"]
-    names = Directory(
-        {f"{host}:{port}": name for name, host, port, _ in nodes},
-        {node_id: name for name, _, _, node_id in nodes},
-    )
+    names = Directory(group["addresses"], {node_id: name for name, _, _, node_id in nodes})
     if group["kind"] == "node":
         raise ToolError("A standalone node has no failover; try: pyredis up sentinel")
     # In a group with Sentinels, which have IDs, the data servers take no decisions.
     asked = [name for name, _, _, node_id in nodes if node_id] or list(group["targets"])
     targets = [Target(*group["targets"][name]) for name in asked]
-    title, words = _QUESTIONS[group["kind"]]
+    of_sentinels = f"Group {group['group_name']}", ("SENTINEL", "WHY", group["group_name"])
+    title, words = _QUESTIONS.get(group["kind"], of_sentinels)
     return Question(title, words, targets, names, group["last_failover"])
 
 

@@ -118,6 +118,7 @@ def group_names(shell: Shell) -> dict[str, Any]:
         login = blocking.Target(**more.pop("login", {}))
         targets = {n[0]: [*login._replace(host=n[1], port=n[2], password=n[4])] for n in nodes}
         fields = {"kind": kind, "nodes": [each[:4] for each in nodes], "targets": targets}
+        fields |= {"addresses": {f"{n[1]}:{n[2]}": n[0] for n in nodes}, "group_name": "mymaster"}
         return fields | {"primary": nodes[primary][0], "last_failover": []} | more
 
     def up(**groups: dict[str, Any]) -> None:

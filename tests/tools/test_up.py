@@ -76,7 +76,8 @@ def test_a_password_also_protects_the_bus() -> None:
         return [line for node in nodes for line in node.directives if "cluster-secret" in line]
 
     first = secrets("--requirepass", "x")
-    assert first == [first[0]] * 6 == secrets("--requirepass", "x") != secrets("--requirepass", "y")
+    assert first == [first[0]] * 6 != secrets("--requirepass", "x"), "It is random."
+    assert len(secrets("--host", "127.0.0.1", "--bind", "0.0.0.0", "--protected-mode", "no")) == 6
     assert not secrets()
     assert not secrets("--requirepass", "x", "--server", sys.executable), "Redis would refuse it"
 

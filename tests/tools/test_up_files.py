@@ -59,7 +59,7 @@ def test_lines_of_included_files_count_as_options() -> None:
         ("port 1", "--port 2", "port (a.conf, line 1) is 1, but the port is also set to 2"),
         ("port 0", "", "'0' is not a number from 1"),
         ("daemonize yes", "", "daemonize (a.conf, line 1) cannot be set here"),
-        ("bind 0.0.0.0", "", "cannot be set here"),
+        ("bind 0.0.0.0", "", "bind (a.conf, line 1) needs --host"),
         ("dir .", "--keep other", "with --keep"),
         ("unixsocket s", "cluster", "all servers would share that path"),
         ("aclfile users.acl", "raft --production", "--production sets it"),

@@ -112,7 +112,10 @@ def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture
 
     with pytest.raises(AssertionError, match="is in use") as raised:
         start(port=groups[1].port)
-    assert "This port is free: --port" in str(raised.value)
+    assert "is in use by node-1 of another pyredis up" in str(raised.value)
+    assert f"pyredis up stop --port {groups[1].port}. This port is free: --port" in str(
+        raised.value
+    )
 
 
 @pytest.mark.slow

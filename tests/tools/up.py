@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -11,8 +12,13 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+import pytest
+
 from pyredis.local import free_group_port
+from pyredis.local.ports import SENTINEL_PORT_OFFSET, can_bind
 from pyredis.protocol.client.blocking import Client, Target
+from pyredis.protocol.nodes import BUS_PORT_OFFSET
+from pyredis.tools import cli
 from tests.sentinel.groups import until
 from tests.support import ROOT
 
@@ -68,6 +74,22 @@ class Up:
 
 
 Start = Callable[..., Up]
+
+
+def run(capsys: pytest.CaptureFixture[str], line: str) -> str:
+    """Run the words after ``pyredis``, which must succeed, and return the output."""
+    status, output = cli.main(shlex.split(line), "pyredis"), "".join(capsys.readouterr())
+    assert status == 0, output
+    return output
+
+
+def consecutive_ports(count: int) -> int:
+    """Return a ``--port`` for ``count`` nodes with ``--host``, with their bus or Sentinels."""
+    while True:
+        first = free_group_port()
+        starts = first, first + BUS_PORT_OFFSET, first + SENTINEL_PORT_OFFSET
+        if all(can_bind(HOSTS[0], start + index) for start in starts for index in range(count)):
+            return first
 
 
 def homes(folder: Path) -> list[Path]:

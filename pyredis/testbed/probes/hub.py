@@ -37,7 +37,7 @@ RULES_VARIABLE: Final = "PYREDIS_RULES"
 
 _REORDER_US: Final = 200_000  # how long a report waits for earlier ones from other processes
 _HELLO_BYTES: Final = 1024
-_ID_OR_ADDRESS: Final = re.compile(r"\b(?P<short_id>[0-9a-f]{8})[0-9a-f]{32}\b|\b[\d.]+:\d+\b")
+_ID_OR_ADDRESS: Final = re.compile(r"\b(?P<short_id>[0-9a-f]{8})[0-9a-f]{32}\b|\b[\w.-]+:\d+\b")
 _REPEATED_NAME: Final = re.compile(r"^(\S+) \(\1\)")  # from "ID (host:port)"
 
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model.slots import describe, of
+from pyredis.local.addresses import is_ip
 from pyredis.protocol.client.blocking import ClientError, ResponseError
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.open_slots import STAGES, diagnose, opened
@@ -18,7 +19,7 @@ from pyredis.tools.cluster.views import View, disputed, query_view, uncovered
 from pyredis.tools.console import ToolError
 from pyredis.tools.doctor import copies
 from pyredis.tools.doctor.facts import Finding, Server, error, unchecked, warning
-from pyredis.tools.doctor.survey import Address, Survey
+from pyredis.tools.doctor.survey import Address, Survey, resolve
 
 Views = dict[Server, View]
 
@@ -58,9 +59,12 @@ def examine(survey: Survey, entry: Server, *, checks_failover: bool = True) -> I
 
 
 def _address(survey: Survey, line: Line) -> Address:
-    # A certificate may be valid only for the host name.
-    host = line.hostname if survey.login.tls and line.hostname else line.host
-    return host, line.port
+    if not (survey.login.tls and line.hostname):
+        return line.host, line.port
+    # A certificate may be valid only for the host name. But if the user has reached one node by its
+    # IP address, and the names mean nothing here, they are probably meant only for other clients.
+    is_for_others = is_ip(survey.login.host) and resolve(line.hostname) == line.hostname
+    return line.host if is_for_others else line.hostname, line.port
 
 
 def _is_up(line: Line | None) -> bool:

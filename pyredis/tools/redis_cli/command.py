@@ -25,7 +25,7 @@ from urllib.parse import urlsplit
 from pyredis.base.version import REDIS_VERSION
 from pyredis.protocol.client.replies import Failure
 from pyredis.tools.console import Arguments, chunks, open_file
-from pyredis.tools.login import SERVER, SERVER_HELP, add_login, locate
+from pyredis.tools.login import SERVER, SERVER_HELP, add_login, locate, own_hosts
 from pyredis.tools.redis_cli import bulk
 from pyredis.tools.redis_cli.reply_format import as_csv, as_json, pretty, raw
 from pyredis.tools.redis_cli.session import Session
@@ -135,7 +135,7 @@ def main(arguments: list[str], program: str = "pyredis cli") -> int:
     names_a_node = options.url or options.host or options.port
     if group and group["kind"] == "cluster" and not names_a_node:
         options.follows = True  # The user means the whole cluster.
-    return _run(Session(target, options), options)
+    return _run(Session(target, options, own_hosts(group) if group else None), options)
 
 
 def _run(session: Session, options: argparse.Namespace) -> int:

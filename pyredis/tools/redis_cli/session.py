@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import re
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from pyredis.protocol.client.blocking import Client, ClientError, Target
@@ -37,8 +37,12 @@ class _Redirection(NamedTuple):
 class Session:
     """The state of a CLI session. If the connection is lost, the next command reconnects."""
 
-    def __init__(self, target: Target, options: argparse.Namespace) -> None:
+    def __init__(
+        self, target: Target, options: argparse.Namespace, hosts: Mapping[str, str] | None = None
+    ) -> None:
+        """``hosts`` has the host to use instead, for some ``host:port`` of redirections."""
         self.target = target
+        self._hosts = hosts or {}
         self._show: Callable[[Reply], bytes] = options.show
         self._connect_s = options.connect_s or None
         self._errors_fail = options.errors_fail
@@ -191,6 +195,7 @@ class Session:
         if found is None:
             return None
         word, slot, host, port = found.groups()
+        host = self._hosts.get(f"{host}:{port}", host)
         target = self.target._replace(host=host or self.target.host, port=int(port), unix_path="")
         return _Redirection(int(slot), target, needs_asking=word == "ASK")
 

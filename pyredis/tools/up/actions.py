@@ -24,7 +24,7 @@ from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.groups import running_primary
 from pyredis.lab.scenario.scope import Scope
 from pyredis.lab.scenario.tokenizer import Words
-from pyredis.local import GROUP_NAME, Member
+from pyredis.local import Member
 from pyredis.local.process import START_S, STOP_S
 from pyredis.protocol.client import replies
 from pyredis.protocol.client.blocking import Client
@@ -36,8 +36,8 @@ from pyredis.tools.up.options import LOAD
 from pyredis.tools.up.watch import ServerStatus
 
 SWITCH_S: Final = 15.0
-_PRIMARY: Final = re.compile(rf"\bprimary\b(?: of slot (\w+)| of {GROUP_NAME}\b)?")
-_ADDRESS: Final = re.compile(r"\b[\d.]+:\d+\b")
+_PRIMARY: Final = re.compile(r"\bprimary\b(?: of slot (?P<slot>\w+)| of (?P<group>[\w.-]+))?")
+_ADDRESS: Final = re.compile(r"\b[\w.-]+:\d+\b")
 _Result = TypeVar("_Result")
 
 
@@ -104,12 +104,14 @@ class Actions:
     def _named(self, text: str) -> str:
         """Replace the addresses and the word ``primary`` in a text by the names of nodes."""
         text = _ADDRESS.sub(lambda match: self._group.layout.name_of(match[0]), text)
-        return _PRIMARY.sub(lambda match: self._primary(match[1]), text)
+        return _PRIMARY.sub(lambda match: self._primary(match["slot"], match["group"]), text)
 
-    def _primary(self, slot: str | None) -> str:
+    def _primary(self, slot: str | None, group_name: str | None) -> str:
         """Return the name of the running primary, or of the one that owns a slot."""
         group = self._group
         is_cluster = self._group.kind == "cluster"
+        if group_name not in (None, group.layout.group_name):
+            raise ToolError(f"This group is not named {group_name}; just say: primary")
         if slot is not None and not is_cluster:
             raise ToolError("Only a cluster has slots")
         if slot is None and group.layout.shards > 1:
@@ -119,7 +121,8 @@ class Actions:
         raise ToolError("No primary is running" + (f" for slot {slot}" if slot else ""))
 
     def _find_primary(self, slot: int) -> str:
-        primaries = {"cluster": Primary(slot=slot), "sentinels": Primary(group=GROUP_NAME)}
+        name = self._group.layout.group_name
+        primaries = {"cluster": Primary(slot=slot), "sentinels": Primary(group=name)}
         return running_primary(self._group, primaries.get(self._group.kind, Primary()))
 
     def _act(self, verb: str, arguments: str) -> str:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from typing import Final
 from urllib.parse import quote
 
 from pyredis.config.kinds import encode
 from pyredis.local import NodeSpec
 from pyredis.tools.up.layout import Layout
+
+_STARTUP_NODES: Final = 3  # of a cluster; more would not fit on a line
 
 
 def lines(layout: Layout, primary: NodeSpec) -> list[list[str]]:
@@ -21,10 +24,11 @@ def variables(layout: Layout, primary: NodeSpec) -> dict[str, str]:
     login = layout.application_login
     return {
         "REDIS_URL": _url(layout, primary),
-        "REDIS_HOST": primary.host,
+        "REDIS_HOST": primary.client_host,
         "REDIS_PORT": str(primary.port),
-        "REDIS_NODES": ",".join(node.endpoint for node in layout.servers),
-        "REDIS_SENTINELS": ",".join(node.endpoint for node in layout.discovery_nodes),
+        "REDIS_NODES": ",".join(node.client_endpoint for node in layout.servers),
+        "REDIS_SENTINELS": ",".join(node.client_endpoint for node in layout.discovery_nodes),
+        "REDIS_MASTER_NAME": layout.group_name if layout.discovery_nodes else "",
         "REDIS_USER": login.user,
         "REDIS_PASSWORD": login.password,
         "REDIS_CA": login.ca_file,
@@ -41,7 +45,13 @@ def _url(layout: Layout, primary: NodeSpec) -> str:
     if login.password:
         credentials = f"{login.user or 'default'}:{quote(encode(login.password), safe='')}@"
     scheme = "rediss" if login.tls else "redis"
-    return f"{scheme}://{credentials}{primary.endpoint}"
+    return f"{scheme}://{credentials}{primary.client_endpoint}"
+
+
+def _startup_nodes(layout: Layout, primary: NodeSpec) -> list[NodeSpec]:
+    """Return the nodes that a client tries first: several, so that one of them may be down."""
+    others = (node for node in layout.servers if node != primary)
+    return layout.discovery_nodes or [primary, *others][:_STARTUP_NODES]
 
 
 def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
@@ -51,7 +61,7 @@ def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
         "node": "import redis",
         "sentinel": "from redis.sentinel import Sentinel",
         "raft": "from redis.sentinel import Sentinel",
-        "cluster": "from redis.cluster import RedisCluster",
+        "cluster": "from redis.cluster import ClusterNode, RedisCluster",
     }[layout.kind]
     if login.tls:
         ca_file = json.dumps(login.ca_file, ensure_ascii=False)
@@ -59,12 +69,20 @@ def _python(layout: Layout, primary: NodeSpec) -> Iterator[str]:
         yield f"    ssl=True, ssl_ca_certs={ca_file})"
     elif login.password:
         yield f"login = dict(password={login.password!r})"
-    if not layout.discovery_nodes:
-        name = "RedisCluster" if layout.kind == "cluster" else "redis.Redis"
-        yield f'r = {name}("{primary.host}", {primary.port}, {options})'
+    if layout.kind == "node":
+        yield f'r = redis.Redis("{primary.client_host}", {primary.port}, {options})'
         return
-    hosts = ", ".join(f'("{node.host}", {node.port})' for node in layout.discovery_nodes)
-    yield f"hosts = [{hosts}]"
+    nodes = _startup_nodes(layout, primary)
+    if layout.site:
+        ports = ", ".join(str(node.port) for node in nodes)
+        yield f'hosts = [("{layout.site.host}", port) for port in [{ports}]]'
+    else:
+        hosts = ", ".join(f'("{node.host}", {node.port})' for node in nodes)
+        yield f"hosts = [{hosts}]"
+    if layout.kind == "cluster":
+        yield "nodes = [ClusterNode(host, port) for host, port in hosts]"
+        yield f"r = RedisCluster(startup_nodes=nodes, {options})"
+        return
     if login.password:
         yield "sentinel = Sentinel(hosts, sentinel_kwargs=login)"
     finder = "sentinel" if login.password else "Sentinel(hosts)"
@@ -81,16 +99,17 @@ def _javascript(layout: Layout, primary: NodeSpec) -> Iterator[str]:
         yield f'const ca = require("fs").readFileSync({json.dumps(login.ca_file)})'
     elif login.password:
         credentials = f"password: {json.dumps(login.password)}"
-    place = f'host: "{primary.host}", port: {primary.port}'
     if layout.kind == "node":
+        place = f'host: "{primary.client_host}", port: {primary.port}'
         options = f", {credentials}" if credentials else ""
         yield f"const r = new Redis({{ {place}{options} }})"
     elif layout.kind == "cluster":
+        yield from _address_list("nodes", _startup_nodes(layout, primary))
         gap = "\n  " if login.tls else " "
         options = f",{gap}{{ redisOptions: {{ {credentials} }} }}" if credentials else ""
-        yield f"const r = new Redis.Cluster([{{ {place} }}]{options})"
+        yield f"const r = new Redis.Cluster(nodes{options})"
     else:
-        yield from _sentinel_list(layout.discovery_nodes)
+        yield from _address_list("sentinels", layout.discovery_nodes)
         options = ""
         if login.tls:
             options = (
@@ -103,15 +122,15 @@ def _javascript(layout: Layout, primary: NodeSpec) -> Iterator[str]:
         yield f'const r = new Redis({{ sentinels, name: "{layout.group_name}"{options} }})'
 
 
-def _sentinel_list(sentinels: Sequence[NodeSpec]) -> Iterator[str]:
-    first = sentinels[0]
-    if all(node.port == first.port for node in sentinels):
+def _address_list(variable: str, nodes: Sequence[NodeSpec]) -> Iterator[str]:
+    first = nodes[0]
+    if all(node.port == first.port for node in nodes):
         name = "host"
-        values = json.dumps([node.host for node in sentinels])
+        values = json.dumps([node.client_host for node in nodes])
         place = f"host, port: {first.port}"
     else:
         name = "port"
-        values = json.dumps([node.port for node in sentinels])
-        place = f'host: "{first.host}", port'
+        values = json.dumps([node.port for node in nodes])
+        place = f'host: "{first.client_host}", port'
     yield f"const {name}s = {values}"
-    yield f"const sentinels = {name}s.map({name} => ({{ {place} }}))"
+    yield f"const {variable} = {name}s.map({name} => ({{ {place} }}))"

@@ -11,7 +11,7 @@ import sys
 import tempfile
 import textwrap
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -23,10 +23,17 @@ from pyredis.lab.scenario.actions.base import NodeAction
 from pyredis.lab.scenario.actions.network import NetworkAction
 from pyredis.lab.scenario.actions.process import Start
 from pyredis.local import WaitTimeoutError, free_port, wait_until
+from pyredis.local.addresses import ANY_ADDRESS
 from pyredis.local.ports import EPHEMERAL_PORT_MIN
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import control, kept, production
-from pyredis.tools.up.layout import PORT_MAX, Layout, address_in_use, ports_of
+from pyredis.tools.up.layout import (
+    PORT_MAX,
+    Layout,
+    address_in_use,
+    check_peers_can_connect,
+    ports_of,
+)
 from pyredis.tools.up.options import KINDS, Description, KindWord, parse
 
 _HELP_COLUMN: Final = 33
@@ -57,6 +64,7 @@ HELP: Final = f"""\
 A command gets free ports unless you give --port, the variables of "up env" such
 as REDIS_URL, and pyredis as redis-server, redis-sentinel and redis-cli.
 
+For clients in a container or on another machine, add --host and --requirepass.
 With --production, a group has TLS, users, metrics, Prometheus and HAProxy, and the
 ha-extensions of deploy/. Otherwise a failover goes as it does on Redis.
 Any directive of redis.conf applies to all data servers: --maxmemory 10mb.
@@ -233,12 +241,43 @@ def _start(program: str, kind: KindWord, words: Sequence[str]) -> int:
     if options.production:
         production.check_libraries()
     keep = options.keep
+    busy = address_in_use(layout)
+    if not busy:  # This comes first, so that a wrong --host leaves no new directory behind.
+        check_peers_can_connect(layout)
     with kept.reserved(keep, description) if keep else contextlib.nullcontext():
-        if busy := address_in_use(layout):
-            raise ToolError(f"{busy} is in use. {_suggest_port(description, keep)}")
+        if busy:  # If another run has both the directory and the port, the directory says more.
+            raise ToolError(f"{_conflict_at(busy)} {_suggest_port(description, keep)}")
         if keep:
             layout = kept.resume(keep, description, layout)
+        for warning in _warnings(description, layout):
+            print(f"pyredis up: {warning}", file=sys.stderr)
         return _run(layout, options)
+
+
+def _warnings(group: Description, layout: Layout) -> Iterator[str]:
+    """Yield what the user may not expect of the group's addresses."""
+    site = layout.site
+    if site is None:
+        return
+    if site.is_exposed and not group.has_login:
+        yield "there is no password, so whoever reaches the nodes can read and change all data."
+    has_secret = layout.is_pyredis and group.value_of("cluster-secret") != ""
+    if site.is_exposed and group.kind == "cluster" and not has_secret:
+        _, bus_port = ports_of(layout.nodes[0])
+        yield (
+            f"the cluster bus is open: whoever reaches its ports, from {bus_port} on, can join "
+            "the cluster and take its data. Only pyredis has a cluster-secret."
+        )
+    if not site.is_direct and not layout.discovery_nodes:
+        yield (
+            f"on this machine, {site.host} is not an address of the nodes. That is fine if it "
+            "leads the clients to them."
+        )
+    elif site.is_loopback_by_name:
+        yield (
+            f"{site.host} is {site.own_ip} here, which other machines cannot reach. "
+            f"For them, add --bind {ANY_ADDRESS}."
+        )
 
 
 def _run(layout: Layout, options: argparse.Namespace) -> int:
@@ -306,12 +345,28 @@ def _start_in_background(words: Sequence[str]) -> None:
     print("The group runs in the background. To end it: pyredis up stop")
 
 
+def _conflict_at(address: str) -> str:
+    """Say that an address is in use, and by which group of this user, if any."""
+    host, _, port = address.rpartition(":")
+    with contextlib.suppress(ToolError):  # No group is running.
+        for nodes in map(control.nodes_of, control.running()):
+            for node in nodes:
+                overlaps = host == ANY_ADDRESS or node.is_at(ANY_ADDRESS) or node.is_at(host)
+                if node.port == int(port) and overlaps:
+                    return (
+                        f"{address} is in use by {node.name} of another pyredis up. To see it: "
+                        f"pyredis up status; to end it: pyredis up stop --port {nodes[0].port}."
+                    )
+    return f"{address} is in use."
+
+
 def _suggest_port(group: Description, keep: Path | None) -> str:
     """Return a hint for a port conflict, with a free port if there is one."""
     if keep and kept.shape_in(keep):
         return f"The group in {keep} needs that address, so stop the server that has it"
     first = group.numbers["port"]
-    for port in range(first + 1, min(first + PORTS_TRIED, KINDS[group.kind]["port"].high)):
-        if not address_in_use(group.on_port(port).layout()):
-            return f"This port is free: --port {port}"
+    with contextlib.suppress(ToolError):  # There are too few ports above.
+        for port in range(first + 1, min(first + PORTS_TRIED, KINDS[group.kind]["port"].high)):
+            if not address_in_use(group.on_port(port).layout()):
+                return f"This port is free: --port {port}"
     return "Choose another --port"

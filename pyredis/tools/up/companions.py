@@ -26,6 +26,7 @@ from pyredis.local.ports import EPHEMERAL_PORT_MIN, can_bind
 from pyredis.protocol.client.blocking import Connection, Target, is_listening
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import POLL_S, WatchedGroup
+from pyredis.tools.up.layout import ports_of
 from pyredis.tools.up.watch import SentinelStatus
 
 _PROGRAMS: Final = {"prometheus": "Prometheus", "haproxy": "HAProxy"}
@@ -61,13 +62,15 @@ class Companions:
         self._group = group
         self._home = home
         self._applications = applications
-        self._taken = {node.port for node in group.layout.nodes}
+        self._taken = {port for node in group.layout.nodes for port in ports_of(node)}
         self._metrics: dict[str, str] = {}  # the address for each node
         for index, node in enumerate(group.layout.nodes):
-            port = self._port(_METRICS_PORT + index, node.host)
-            self._metrics[node.name] = f"{node.host}:{port}"
+            host = HOST if group.layout.site else node.host  # Metrics have no password.
+            port = self._port(_METRICS_PORT + index, host)
+            self._metrics[node.name] = f"{host}:{port}"
             # Not in the node's file, which is kept while the port may differ next time.
-            group.processes[node.name].command += ["--metrics-port", str(port)]
+            options = ["--metrics-bind", host, "--metrics-port", str(port)]
+            group.processes[node.name].command += options
         self._proxy_ports = self._port(_PROXY_PORT), self._port(_PROXY_PORT + 1)
         self._prometheus_port = self._port(_PROMETHEUS_PORT)
         self.processes: dict[str, Process] = {}
@@ -160,7 +163,7 @@ class Companions:
 
         def for_each_server(lines: re.Match[str]) -> str:
             return "".join(
-                lines[1].replace("redis-1:6379", node.endpoint).replace("redis-1", node.name)
+                lines[1].replace("redis-1:6379", node.target.name).replace("redis-1", node.name)
                 for node in layout.servers
             )
 

@@ -14,7 +14,7 @@ import re
 import socketserver
 import tempfile
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final, Literal, NamedTuple, TypedDict
 
@@ -47,6 +47,11 @@ class NodeEntry(NamedTuple):
     name: str
     host: str
     port: int
+    aliases: Sequence[str] = ()  # other hosts by which the user may mean it
+
+    def is_at(self, host: str) -> bool:
+        """Return whether an IP address or a name means this node's host."""
+        return host == self.host or host in self.aliases
 
 
 class Description(TypedDict):
@@ -54,6 +59,8 @@ class Description(TypedDict):
 
     kind: GroupKind
     nodes: list[list[Any]]  # name, host, port and ID; the data servers come first
+    addresses: dict[str, str]  # the node's name for each ``host:port`` that may mean one
+    group_name: str  # under which clients ask for the primary
     targets: dict[str, list[Any]]  # by name: the fields of a ``Target``, with its login
     primary: str  # the name of the node that the tools connect to by default
     keep: str  # the directory of ``--keep``, or ""
@@ -173,7 +180,11 @@ def choose(words: Iterable[str], port: int = 0) -> Path:
     by_port = groups_with(lambda node: node.port == port)
     if port and not by_port:
         raise ToolError(f"No group is running on port {port}")
-    by_address = groups_with(lambda node: f"{node.host}:{node.port}" in named)
+
+    def is_addressed(node: NodeEntry) -> bool:
+        return any(f"{host}:{node.port}" in named for host in (node.host, *node.aliases))
+
+    by_address = groups_with(is_addressed)
     by_name = groups_with(lambda node: node.name in named)
     found = by_port or by_address or by_name or homes
     if len(found) > 1:

@@ -1,14 +1,15 @@
 """The directory of ``--keep``. It has the data; the settings come from each command line.
 
 For a standalone server it is the server's ``dir``. For a group it has a subdirectory for each node.
-The nodes' files contain each other's addresses, so a group must keep its *shape*: its kind, port
-and size, and whether it has TLS. The file ``group`` records that.
+The nodes' files contain each other's addresses, so a group must keep its *shape*: its kind, host,
+port and size, the name at its Sentinels, and whether it has TLS. The file ``group`` records that.
 """
 
 from __future__ import annotations
 
 import contextlib
 import itertools
+import re
 import shlex
 import shutil
 import sys
@@ -18,7 +19,7 @@ from typing import Final
 
 from pyredis.base.system.files import FileLock, sync
 from pyredis.config.config import Config
-from pyredis.local import GROUP_NAME, NodeSpec
+from pyredis.local import NodeSpec
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up.directives import Directive, read_file
 from pyredis.tools.up.layout import Layout
@@ -28,12 +29,12 @@ _LOCK_FILE: Final = ".pyredis-lock"
 _REDUNDANT_FILE: Final = ".pyredis-snapshot"
 _SHAPE_FILE: Final = "group"
 _SENTINEL_SETTINGS: Final = (
-    ["down-after-milliseconds", GROUP_NAME],
-    ["failover-timeout", GROUP_NAME],
-    ["parallel-syncs", GROUP_NAME],
-    ["auth-pass", GROUP_NAME],
+    "down-after-milliseconds",
+    "failover-timeout",
+    "parallel-syncs",
+    "auth-pass",
 )
-"""The beginnings of the lines ``sentinel ...`` that options set. The other lines are state."""
+"""The second words of the lines ``sentinel ...`` that options set. The other lines are state."""
 
 
 @contextlib.contextmanager
@@ -87,6 +88,9 @@ def resume(folder: Path, group: Description, layout: Layout) -> Layout:
             folder.chmod(0o700)  # The nodes' files may have passwords.
             (folder / _SHAPE_FILE).write_text(f"{group.shape}\n", "utf-8")
         nodes = [_resume_node(folder, group, node) for node in layout.nodes]
+        if layout.kind == "cluster" and layout.site:
+            for node in nodes:
+                _update_bus_addresses(folder / node.name / "nodes.conf", nodes)
     except OSError as error:
         raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error
     return layout._replace(nodes=tuple(nodes))
@@ -99,7 +103,7 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
     else:
         lines.append(Directive("dir", [str(folder)]).line)
     if node.is_sentinel:
-        lines = _with_sentinel_state(lines, folder / "sentinel.conf")
+        lines = _with_sentinel_state(lines, folder / "sentinel.conf", group.name)
     elif group.kind != "raft":
         has_aof = (group.value_of("appendonly") or "yes").lower() == "yes"
         _prepare_data(folder, group, has_aof=has_aof)
@@ -206,6 +210,25 @@ def _note(text: str) -> None:
     print(f"pyredis up: {text}", file=sys.stderr)
 
 
+def _update_bus_addresses(path: Path, nodes: Sequence[NodeSpec]) -> None:
+    """Give these nodes their present IP addresses in a ``nodes.conf``.
+
+    A container that is created anew keeps its name, but may get another address.
+    """
+    if not path.exists():
+        return
+    old = new = path.read_text("utf-8")
+    for node in nodes:
+        new = re.sub(rf"(?m)^{node.run_id} [\d.]+:", f"{node.run_id} {node.host}:", new)
+    if new != old:
+        temporary = path.with_suffix(".tmp")
+        with temporary.open("w", encoding="utf-8", newline="") as file:
+            file.write(new)
+            file.flush()
+            sync(file.fileno())
+        temporary.replace(path)
+
+
 # The results of failovers, which a group with Sentinels records in its configuration files
 
 
@@ -217,17 +240,18 @@ def _with_role(lines: Sequence[str], path: Path) -> list[str]:
     return settings + [each.line for each in read_file(path) if each.name == "replicaof"]
 
 
-def _with_sentinel_state(lines: Sequence[str], path: Path) -> list[str]:
+def _with_sentinel_state(lines: Sequence[str], path: Path, group_name: str) -> list[str]:
     """Return a Sentinel's new configuration, with the members and the epochs of its old file."""
     old = [each for each in read_file(path) if each.name == "sentinel"] if path.exists() else []
-    monitor = next((each for each in old if each.values[:2] == ["monitor", GROUP_NAME]), None)
+    monitor = next((each for each in old if each.values[:2] == ["monitor", group_name]), None)
     if monitor is None:
         return list(lines)
+    set_by_options = [[setting, group_name] for setting in _SENTINEL_SETTINGS]
     settings = []
     for line in lines:
         name, *values = line.split()
-        if name != "sentinel" or values[:2] in _SENTINEL_SETTINGS:
+        if name != "sentinel" or values[:2] in set_by_options:
             settings.append(line)
         elif values[0] == "monitor":
             monitor.values[-1] = values[-1]  # the quorum
-    return [each.line for each in old if each.values[:2] not in _SENTINEL_SETTINGS] + settings
+    return [each.line for each in old if each.values[:2] not in set_by_options] + settings

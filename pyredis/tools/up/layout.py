@@ -1,21 +1,23 @@
 """The layout of a group: which addresses its nodes get. ``pyredis.local`` configures them.
 
 All servers of a group use the same port on 127.0.0.1, 127.0.0.2 and so on, as they would on
-separate hosts. On a system that has only 127.0.0.1, each server gets its own port. Sentinels listen
-20000 ports higher, as they do by default.
+separate hosts. With ``--host``, and on a system that has only 127.0.0.1, they share one address and
+have consecutive ports. Sentinels listen 20000 ports higher, as they do by default.
 """
 
 from __future__ import annotations
 
+import itertools
+import secrets
 import socket
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
 from typing import Final, NamedTuple
 
 from pyredis.base.system.sockets import allow_rebind
-from pyredis.cluster.server.secret import from_password
-from pyredis.config.kinds import encode, quoted
+from pyredis.config.kinds import quoted
 from pyredis.local import GROUP_NAME, HOST, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program, layout
+from pyredis.local.addresses import ANY_ADDRESS, is_forwarded, is_ip, is_loopback, is_own, resolve
 from pyredis.local.ports import SENTINEL_PORT_OFFSET, can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
@@ -23,6 +25,7 @@ from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up.control import GroupKind
 
 DEFAULT_PORT: Final = 6379
+CLUSTER_PORT: Final = 7000  # the default with ``--host``; Redis' cluster tutorial has it
 LOCALHOST: Final = (HOST, "::1")
 PORT_MAX: Final = 65_535
 FAILOVER_TIMEOUT_MS: Final = 3000  # After a split vote, Sentinels wait for twice this time.
@@ -30,6 +33,95 @@ _DIRECTIVES: Final = ("appendonly yes",)  # so that acknowledged writes survive 
 _HA_PREFIX: Final = "ha-"
 _SHARED_PREFIXES: Final = (_HA_PREFIX, "loglevel ", "log-", "syslog-", "hide-user-data-from-log ")
 """What Sentinels get too. A limit such as ``maxclients`` is meant for the application's servers."""
+_WILDCARDS: Final = {"*": ANY_ADDRESS, "::*": "::"}  # as the directive ``bind`` spells them
+
+
+class Site(NamedTuple):
+    """The one place of all nodes, from ``--host`` and ``--bind``."""
+
+    host: str  # the IP address or the name by which clients reach the nodes
+    host_ips: tuple[str, ...]  # what ``host`` means on this machine; none if it is unknown here
+    bind: tuple[str, ...]  # the values of the directive
+    listening_ips: tuple[str, ...]  # what those mean
+
+    @property
+    def is_exposed(self) -> bool:
+        """Whether the nodes listen beyond loopback."""
+        return not all(map(is_loopback, self.listening_ips))
+
+    @property
+    def own_ip(self) -> str:
+        """The IPv4 address at which this machine reaches the nodes, and a cluster has its bus.
+
+        It is one of ``host`` if possible, since some clients take it from CLUSTER NODES.
+        """
+        candidates = _ipv4([*self.host_ips, *self.listening_ips, HOST])
+        return next(filter(self.listens_at, candidates))
+
+    @property
+    def is_loopback_by_name(self) -> bool:
+        """Whether ``host`` is a name of loopback here, as a machine's own name often is."""
+        is_plain = is_ip(self.host) or self.host == "localhost"
+        return self.is_direct and not self.is_exposed and not is_plain
+
+    @property
+    def is_direct(self) -> bool:
+        """Whether ``host`` leads to the nodes without anything that forwards ports."""
+        return self.own_ip in self.host_ips
+
+    @property
+    def aliases(self) -> list[str]:
+        """All hosts by which a user or a node may mean the nodes."""
+        loopback = [HOST] if self.listens_at(HOST) else []
+        return list(dict.fromkeys([self.host, *self.host_ips, *self.listening_ips, *loopback]))
+
+    def listens_at(self, ip: str) -> bool:
+        """Return whether the nodes accept the connections to an address of one host."""
+        is_covered = ip in self.listening_ips or ANY_ADDRESS in self.listening_ips
+        return is_covered and ip != ANY_ADDRESS and is_own(ip)
+
+
+def find_site(host: str, bind: Sequence[str]) -> Site:
+    """Look up the values of ``--host`` and ``--bind``; the latter may be empty.
+
+    Raises ToolError unless the nodes can listen there.
+    """
+    host_ips = tuple(resolve(host))
+    if ANY_ADDRESS in host_ips:
+        raise ToolError(
+            f"No client can connect to {host}. Give --host the address that clients use, "
+            f"and add --bind {ANY_ADDRESS}"
+        )
+    if not bind:
+        bind = [each for each in _ipv4(host_ips) if is_own(each)][:1]
+    if not bind:
+        problem = "is not an address of this machine" if host_ips else "does not resolve here"
+        raise ToolError(
+            f"--host {host} {problem}. Correct it; or, if it leads clients to this machine, "
+            f"say where to listen: --bind ADDRESS, or --bind {ANY_ADDRESS} for all addresses"
+        )
+    listening_ips = tuple(ip for value in bind for ip in _bound_by(value))
+    if not _ipv4(listening_ips):
+        raise ToolError("--bind needs an IPv4 address of this machine")
+    return Site(host, host_ips, tuple(bind), listening_ips)
+
+
+def _bound_by(value: str) -> list[str]:
+    """Return the address that a value of ``bind`` means, if it has one. Raises ToolError."""
+    address = value.removeprefix("-")  # The hyphen makes an address optional.
+    ips = _ipv4(resolve(address)) if address == "localhost" else [_WILDCARDS.get(address, address)]
+    if ips and is_ip(ips[0]) and is_own(ips[0]):
+        return ips[:1]
+    if address == value or not all(map(is_ip, ips)):
+        raise ToolError(
+            f"--bind {address} is not an IP address of this machine. "
+            f"Correct it, or listen on all addresses: --bind {ANY_ADDRESS}"
+        )
+    return []
+
+
+def _ipv4(ips: Iterable[str]) -> list[str]:
+    return [each for each in ips if ":" not in each]
 
 
 class Layout(NamedTuple):
@@ -42,6 +134,7 @@ class Layout(NamedTuple):
     logins: Mapping[str, Target] = MappingProxyType({})  # by user, with ``--production``
     rules: str = ""  # the absolute path of ``--rules``
     group_name: str = GROUP_NAME  # under which clients ask for the primary
+    site: Site | None = None  # with ``--host``
 
     @property
     def servers(self) -> list[NodeSpec]:
@@ -70,6 +163,20 @@ class Layout(NamedTuple):
         """The credentials and the TLS options with which applications reach the data servers."""
         return self.logins.get("app", self.nodes[0].login)
 
+    @property
+    def is_exposed(self) -> bool:
+        """Whether the nodes listen beyond loopback."""
+        return self.site is not None and self.site.is_exposed
+
+    @property
+    def names_by_address(self) -> dict[str, str]:
+        """The name of the node at each ``host:port`` by which a user or a node may mean one."""
+        return {f"{host}:{n.port}": n.name for n in self.nodes for host in self.hosts_of(n)}
+
+    def hosts_of(self, node: NodeSpec) -> list[str]:
+        """Return all hosts by which a user or a node may mean this node."""
+        return self.site.aliases if self.site else [node.host]
+
     def configured(self, lines: Iterable[str], password: str) -> Layout:
         """Return a copy whose nodes have those of these lines of redis.conf that concern them.
 
@@ -81,11 +188,12 @@ class Layout(NamedTuple):
             own = tuple(line for line in own if not line.startswith(_HA_PREFIX))
         if password:
             own = (f"masterauth {quoted(password)}", *own)
-            for name in "requirepass", f"sentinel auth-pass {GROUP_NAME}":
+            for name in "requirepass", f"sentinel auth-pass {self.group_name}":
                 monitoring += (f"{name} {quoted(password)}",)
-            if self.kind == "cluster" and self.is_pyredis:
-                # Derived, so that kept files stay valid.
-                own = (f"cluster-secret {from_password(encode(password))}", *own)
+        if self.kind == "cluster" and self.is_pyredis and (password or self.is_exposed):
+            own = (f"cluster-secret {secrets.token_hex(32)}", *own)
+        if self.is_exposed and self.is_pyredis:
+            own = (f"metrics-bind {HOST}", *own)
         servers = (n._replace(directives=n.directives + own) for n in self.servers)
         sentinels = (n._replace(directives=n.directives + monitoring) for n in self.sentinels)
         login = Target(password=password)
@@ -98,15 +206,15 @@ class Layout(NamedTuple):
 
     def name_of(self, text: str) -> str:
         """Return the name of the node with this address or run ID, or ``text`` if there is none."""
-        return next(
-            (each.name for each in self.nodes if text in (each.endpoint, each.run_id)), text
-        )
+        names = {each.run_id: each.name for each in self.nodes} | self.names_by_address
+        return names.get(text, text)
 
 
-def single(port: int) -> Layout:
+def single(port: int, site: Site | None = None) -> Layout:
     """Return the layout of a single standalone server."""
     directives = (f"bind {HOST} -::1", *_DIRECTIVES)  # The hyphen makes an address optional.
-    return Layout("node", tuple(layout.replicated(_nodes(PYREDIS, port, 1), directives)))
+    nodes = layout.replicated(_nodes(PYREDIS, port, 1, site), _DIRECTIVES if site else directives)
+    return Layout("node", tuple(nodes), site=site)
 
 
 def monitored(
@@ -117,44 +225,63 @@ def monitored(
     down_after_ms: int,
     timeout_ms: int = 0,
     parallel_syncs: int = 0,
+    site: Site | None = None,
+    name: str = GROUP_NAME,
 ) -> Layout:
     """Return the layout of a primary, its replicas, and the Sentinels that monitor them.
 
     A ``timeout_ms`` or ``parallel_syncs`` of 0 selects the default.
     """
-    servers = layout.replicated(_nodes(PYREDIS, port, 1 + replicas), _DIRECTIVES)
+    servers = layout.replicated(_nodes(PYREDIS, port, 1 + replicas, site), _DIRECTIVES)
     has_room = port + SENTINEL_PORT_OFFSET + sentinels <= PORT_MAX
     sentinel_port = port + SENTINEL_PORT_OFFSET if has_room else port - SENTINEL_PORT_OFFSET
     monitors = layout.monitoring(
-        _nodes(PYREDIS_SENTINEL, sentinel_port, sentinels),
+        _nodes(PYREDIS_SENTINEL, sentinel_port, sentinels, site),
         servers,
         quorum,
         down_after_ms,
         failover_timeout_ms=timeout_ms or FAILOVER_TIMEOUT_MS,
-        options=[f"parallel-syncs {GROUP_NAME} {parallel_syncs}"] if parallel_syncs else [],
+        options=[f"parallel-syncs {name} {parallel_syncs}"] if parallel_syncs else [],
+        group_name=name,
     )
-    return Layout("sentinel", (*servers, *monitors))
+    return Layout("sentinel", (*servers, *monitors), group_name=name, site=site)
 
 
-def clustered(port: int, shards: int, replicas: int, timeout_ms: int) -> Layout:
+def clustered(
+    port: int, shards: int, replicas: int, timeout_ms: int, site: Site | None = None
+) -> Layout:
     """Return the layout of a cluster with evenly divided slots: primaries, then replicas."""
-    nodes = _nodes(PYREDIS, port, shards * (1 + replicas))
+    nodes = _nodes(PYREDIS, port, shards * (1 + replicas), site, PORT_MAX - BUS_PORT_OFFSET)
     by_shard = [nodes[index::shards] for index in range(shards)]
-    return Layout("cluster", tuple(layout.clustered(by_shard, timeout_ms, _DIRECTIVES)), shards)
+    members = layout.clustered(by_shard, timeout_ms, _DIRECTIVES)
+    return Layout("cluster", tuple(members), shards, site=site)
 
 
-def raft(port: int, members: int, timeout_ms: int) -> Layout:
+def raft(
+    port: int, members: int, timeout_ms: int, site: Site | None = None, name: str = GROUP_NAME
+) -> Layout:
     """Return the layout of a Raft group."""
-    return Layout("raft", tuple(layout.raft_group(_nodes(PYREDIS, port, members), timeout_ms)))
+    directives = [] if name == GROUP_NAME else [f"raft-group-name {quoted(name)}"]
+    nodes = layout.raft_group(_nodes(PYREDIS, port, members, site), timeout_ms, directives)
+    return Layout("raft", tuple(nodes), group_name=name, site=site)
 
 
-def _nodes(program: Program, port: int, count: int) -> list[NodeSpec]:
-    """Return ``count`` nodes with addresses. Raises ToolError if the ports would exceed 65535."""
-    if has_addresses(count):
+def _nodes(
+    program: Program, port: int, count: int, site: Site | None, port_max: int = PORT_MAX
+) -> list[NodeSpec]:
+    """Return ``count`` nodes with addresses. Raises ToolError if there are too few ports."""
+    if site is None and has_addresses(count):
         return [NodeSpec(program, port, f"127.0.0.{index + 1}") for index in range(count)]
-    if port + count > PORT_MAX + 1:
+    if port + count > port_max + 1:
         raise ToolError(f"Not enough ports from {port} for {count} nodes")
-    return [NodeSpec(program, port + index) for index in range(count)]
+    first = NodeSpec(program, port)
+    if site is not None:
+        first = first._replace(
+            host=site.own_ip,
+            announced_host="" if site.host == site.own_ip else site.host,
+            directives=(f"bind {' '.join(site.bind)}",),
+        )
+    return [first._replace(port=port + index) for index in range(count)]
 
 
 def has_addresses(count: int) -> bool:
@@ -173,10 +300,47 @@ def address_in_use(group: Layout) -> str:
     Raises ToolError if there is no permission to listen on one.
     """
     for node in group.nodes:
-        for port in ports_of(node):
-            if _is_in_use(node.host, port):
-                return f"{node.host}:{port}"
-    return localhost_in_use(group.nodes[0].port)
+        hosts = _ipv4(group.site.listening_ips) if group.site else [node.host]
+        for host, port in itertools.product(hosts, ports_of(node)):
+            if _is_in_use(host, port):
+                return f"{host}:{port}"
+    is_at_localhost = group.site is None or group.site.listens_at(HOST)
+    return localhost_in_use(group.nodes[0].port) if is_at_localhost else ""
+
+
+def check_peers_can_connect(group: Layout) -> None:
+    """Raise ToolError if the nodes must reach each other by ``--host``, and cannot.
+
+    The group's ports must be free.
+    """
+    site = group.site
+    if site is None or site.is_direct or not group.discovery_nodes:
+        return
+    peers = "Sentinels" if group.sentinels else "members"
+    need = f"The {peers} connect to the address that they give to clients, but"
+    if not site.host_ips:
+        raise ToolError(
+            f"{need} {site.host} does not resolve here. Add the line '{site.own_ip} {site.host}' "
+            f"to the hosts file (/etc/hosts; for a container, docker run --add-host "
+            f"{site.host}:{site.own_ip}), or give --host an IP address of this machine"
+        )
+    listening_ip = ANY_ADDRESS if ANY_ADDRESS in site.listening_ips else site.own_ip
+    for node in group.nodes:
+        if not is_forwarded(site.host, node.port, listening_ip):
+            raise ToolError(
+                f"{need} {node.endpoint} does not lead to {listening_ip}:{node.port}. "
+                f"Give --host an address at which the nodes listen, or forward (publish) the "
+                f"ports {port_ranges(group)} under the same numbers"
+            )
+
+
+def port_ranges(group: Layout) -> str:
+    """Return the ports that clients use, as in ``6379-6381 and 26379-26381``."""
+    ranges = []
+    for nodes in filter(None, (group.servers, group.sentinels)):
+        first, last = nodes[0].port, nodes[-1].port
+        ranges.append(str(first) if first == last else f"{first}-{last}")
+    return " and ".join(ranges)
 
 
 def localhost_in_use(port: int) -> str:

@@ -17,7 +17,7 @@ from typing import Final
 
 from pyredis.cluster.model.slots import tag_of
 from pyredis.lab.clients.load import Load
-from pyredis.local import GROUP_NAME, NodeSpec
+from pyredis.local import NodeSpec
 from pyredis.protocol.client.blocking import Client, ClientError, TransportError
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.nodes import divide_slots
@@ -75,7 +75,7 @@ class Writer:
             self.name,
             tuple(node.name for node in layout.sentinels or layout.servers),
             finds_primary=layout.kind != "node",
-            group=GROUP_NAME if layout.sentinels else "",
+            group=layout.group_name if layout.sentinels else "",
             interval_us=1_000_000 // rate,
             slot=slot,
         )
@@ -140,7 +140,8 @@ class Writer:
         """Prepare the next attempt after an error reply, and return a text for that error."""
         if reply.startswith(_WRONG_SERVER):
             self._disconnect()
-            named = (each for each in self._layout.servers if reply.endswith(f" {each.endpoint}"))
+            address = reply.rpartition(" ")[2]
+            named = (each for each in self._layout.servers if each.client_endpoint == address)
             self._candidate = next(named, None) or next(self._candidates)
         return f"{self._server.name}: {reply.partition(' ')[0]}"
 
@@ -155,7 +156,7 @@ class Writer:
             raise ClientError(f"{self._candidate.name} knows no primary")
         endpoint = b":".join(address).decode()
         for node in self._layout.servers:
-            if node.endpoint == endpoint:
+            if node.client_endpoint == endpoint:
                 return node
         raise ClientError(f"{self._candidate.name} names no server of this group")
 

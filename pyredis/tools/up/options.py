@@ -18,15 +18,19 @@ from pyredis.config.kinds import ConfigError
 from pyredis.config.table import BY_NAME
 from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.world.world import US_PER_MS
+from pyredis.local import GROUP_NAME
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.directives import Directive, resolved
 from pyredis.tools.up.layout import (
+    CLUSTER_PORT,
     DEFAULT_PORT,
     LOCALHOST,
     PORT_MAX,
     Layout,
+    Site,
     clustered,
+    find_site,
     monitored,
     raft,
     single,
@@ -36,8 +40,10 @@ KindWord = Literal["", "sentinel", "cluster", "raft"]
 """The word after ``pyredis up``. A standalone node has none."""
 
 _NUMBER: Final = re.compile("[0-9]{1,10}")
+_HOST: Final = re.compile("[A-Za-z0-9][A-Za-z0-9.-]{0,252}")  # what a cluster can announce
+_GROUP_NAME: Final = re.compile(r"\w[\w.-]{0,99}", re.ASCII)
 _OWN_DIRECTIVES: Final = re.compile(
-    "bind|daemonize|logfile|replicaof|tls-.*|(replica|cluster)-announce-.*"
+    "daemonize|logfile|replicaof|tls-.*|(replica|cluster)-announce-.*"
     "|cluster-(enabled|port|config-file)|raft-nodes"
 )
 """The directives that a group's addresses, roles and files depend on."""
@@ -116,6 +122,7 @@ KINDS: Final[dict[KindWord, dict[str, Option]]] = {
 _KINDS_BY_OPTION: Final = {name: kind for kind in reversed(KINDS) for name in KINDS[kind]} | {
     "production": "sentinel, cluster or raft",
     "scrape": "sentinel, cluster or raft",
+    "name": "sentinel or raft",
     "rules": "raft",
 }
 
@@ -136,14 +143,14 @@ class Description(NamedTuple):
     directives: Sequence[Directive]
     server: str  # the program of the data servers; "" for pyredis
     is_production: bool = False
+    site: Site | None = None  # with ``--host``
+    name: str = GROUP_NAME  # under which clients ask for the primary
 
     def layout(self) -> Layout:
         """Return the group's layout. Raises ToolError."""
         layout = self._default_layout()
         if self.kind == "raft":
             _check_member(layout.nodes[0].directives, self.directives)
-            if name := self.value_of("raft-group-name"):
-                layout = layout._replace(group_name=name)
         if self.server:
             if (path := shutil.which(self.server)) is None:
                 raise ToolError(f"Program not found: {self.server}")
@@ -156,11 +163,12 @@ class Description(NamedTuple):
         numbers = self.numbers
         port = numbers["port"]
         if not self.kind:
-            return single(port)
+            return single(port, self.site)
         if self.kind == "cluster":
-            return clustered(port, numbers["shards"], numbers["replicas"], numbers["node-timeout"])
+            timeout_ms = numbers["node-timeout"]
+            return clustered(port, numbers["shards"], numbers["replicas"], timeout_ms, self.site)
         if self.kind == "raft":
-            return raft(port, numbers["members"], numbers["election-timeout"])
+            return raft(port, numbers["members"], numbers["election-timeout"], self.site, self.name)
         sentinels = numbers["sentinels"]
         quorum = numbers.get("quorum", sentinels // 2 + 1)
         if quorum > sentinels:
@@ -173,6 +181,8 @@ class Description(NamedTuple):
             down_after_ms=numbers["down-after"],
             timeout_ms=numbers.get("failover-timeout", 0),
             parallel_syncs=numbers.get("parallel-syncs", 0),
+            site=self.site,
+            name=self.name,
         )
 
     def on_port(self, port: int) -> Description:
@@ -185,12 +195,21 @@ class Description(NamedTuple):
         return values[-1] if values else None
 
     @property
+    def has_login(self) -> bool:
+        """Whether clients need a password."""
+        return self.is_production or bool(self.value_of("requirepass"))
+
+    @property
     def shape(self) -> str:
-        """The arguments that determine the nodes' addresses, and whether those have TLS."""
+        """The arguments that the nodes' files depend on: addresses, TLS, the Sentinels' name."""
         words: list[str] = [self.kind]
         words += (
             f"--{name} {self.numbers[name]}" for name in _SHAPE_OPTIONS if name in self.numbers
         )
+        if self.site is not None:
+            words.append(f"--host {self.site.host}")
+        if self.kind == "sentinel" and self.name != GROUP_NAME:
+            words.append(f"--name {self.name}")
         if self.is_production:
             words.append("--production")
         return " ".join(words)
@@ -213,18 +232,25 @@ def parse(
         words = words[:separator]
     options, rest = parser.parse_known_args(list(_without_set(words)))
     directives = []
+    bind: list[str] = []
     for directive in resolved(_directives(parser, rest)):
         if directive.name == "port":
             options.port = _included_port(parser, kind, directive, options.port)
+        elif directive.name == "bind":
+            bind = _bind_values(parser, directive, options.host)
         elif not _is_implied(directive, options.keep):
-            _check_conflict(parser, kind, directive, is_production=options.production)
+            _check_conflict(parser, kind, directive, options)
             _check_directive(parser, kind, directive, is_pyredis=not options.server)
             directives.append(directive)
     values = {name: getattr(options, name.replace("-", "_")) for name in KINDS[kind]}
-    values["port"] = options.port or PORT.default
+    default_port = CLUSTER_PORT if kind == "cluster" and options.host else DEFAULT_PORT
+    values["port"] = options.port or default_port
     numbers = {name: value for name, value in values.items() if value is not None}
     group = Description(kind, numbers, directives, options.server, is_production=options.production)
+    site = find_site(options.host, bind) if options.host else None
+    group = group._replace(site=site, name=_group_name(parser, group, options.name))
     _check_combination(parser, group, options)
+    _check_protection(parser, group)
     return group, options
 
 
@@ -245,6 +271,7 @@ def _make_parser(program: str, kind: KindWord, epilog: str) -> Arguments:
             default=option.default,
             help=option.help + default,
         )
+    _add_address_options(parser, kind)
     parser.add_argument(
         "--load",
         metavar="RATE",
@@ -273,7 +300,7 @@ def _make_parser(program: str, kind: KindWord, epilog: str) -> Arguments:
             type=_rules,
             help="run the class Raft of this Python file in place of pyredis/raft/rules.py",
         )
-    parser.set_defaults(production=False, scrape=[], rules=None, port=None, command=())
+    parser.set_defaults(production=False, scrape=[], rules=None, port=None, command=(), name=None)
     parser.add_argument("--web", action="store_true", help="also show the group in a browser")
     parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
     parser.add_argument(
@@ -286,6 +313,41 @@ def _make_parser(program: str, kind: KindWord, epilog: str) -> Arguments:
         "--home", help=argparse.SUPPRESS
     )  # the control directory of a background process
     return parser
+
+
+def _add_address_options(parser: Arguments, kind: KindWord) -> None:
+    first_port = f"{CLUSTER_PORT} or --port" if kind == "cluster" else "--port"
+    parser.add_argument(
+        "--host",
+        type=_host,
+        help="the IP address or name by which clients reach all nodes, on consecutive ports from "
+        f"{first_port}; the nodes listen there, unless --bind ADDRESS names another address",
+    )
+    if kind in ("sentinel", "raft"):
+        parser.add_argument(
+            "--name",
+            type=_name,
+            help=f"the name under which clients ask for the primary ({GROUP_NAME})",
+        )
+
+
+def _check_protection(parser: Arguments, group: Description) -> None:
+    """Refuse a group that strangers could use, unless the user has asked for that."""
+    is_open_on_purpose = (group.value_of("protected-mode") or "").lower() == "no"
+    if group.site and group.site.is_exposed and not group.has_login and not is_open_on_purpose:
+        protections = "--requirepass PASSWORD" + (" or --production" if group.kind else "")
+        parser.error(
+            f"whoever reaches {' or '.join(group.site.listening_ips)} could read and change all "
+            f"data. Add {protections}; or, on a network that you trust, --protected-mode no"
+        )
+
+
+def _group_name(parser: Arguments, group: Description, given: str | None) -> str:
+    """Return the name of the group, which the members of a Raft group also take as a directive."""
+    configured = group.value_of("raft-group-name") if group.kind == "raft" else None
+    if given and configured and given != configured:
+        parser.error(f"--name is {given}, but raft-group-name is {configured}; remove one")
+    return given or configured or GROUP_NAME
 
 
 def _check_combination(parser: Arguments, group: Description, options: argparse.Namespace) -> None:
@@ -306,6 +368,21 @@ def _folder(text: str) -> Path:
     if not text:  # An unset variable of the shell must not select the working directory.
         raise argparse.ArgumentTypeError("the name is empty")
     return Path(os.path.realpath(text))
+
+
+def _host(text: str) -> str:
+    if not _HOST.fullmatch(text):
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is neither an IPv4 address nor a name of letters, digits, dots and hyphens"
+            + ("; the port goes into --port" if text.count(":") == 1 else "")
+        )
+    return text.lower()
+
+
+def _name(text: str) -> str:
+    if not _GROUP_NAME.fullmatch(text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a word of letters, digits and _.-")
+    return text
 
 
 def _address(text: str) -> str:
@@ -377,13 +454,24 @@ def _included_port(
     return port
 
 
+def _bind_values(parser: Arguments, directive: Directive, host: str | None) -> list[str]:
+    """Return the addresses of ``bind``. Without ``--host``, it may only name those of localhost."""
+    addresses = [address for value in directive.values for address in value.split()]
+    if not addresses:
+        parser.error(f"{directive.label} needs a value")
+    if not host and not all(each.removeprefix("-") in LOCALHOST for each in addresses):
+        parser.error(
+            f"{directive.label} needs --host, the IP address or name by which clients reach the "
+            "nodes. For ports that a container publishes, that is --host 127.0.0.1"
+        )
+    return addresses
+
+
 def _is_implied(directive: Directive, keep: Path | None) -> bool:
     """Return whether a directive asks for what happens anyway, as those of a usual file do."""
     match [directive.name, *directive.values]:
         case ["daemonize", "no"] | ["logfile", ""]:
             return True
-        case ["bind", *hosts] if hosts:
-            return all(host.removeprefix("-") in LOCALHOST for host in hosts)
         case ["dir", path]:
             return Path(os.path.realpath(path)) == keep
         case _:
@@ -391,7 +479,7 @@ def _is_implied(directive: Directive, keep: Path | None) -> bool:
 
 
 def _check_conflict(
-    parser: Arguments, kind: KindWord, directive: Directive, *, is_production: bool
+    parser: Arguments, kind: KindWord, directive: Directive, options: argparse.Namespace
 ) -> None:
     """Refuse a directive that contradicts what ``pyredis up`` sets itself."""
     name = BY_NAME[directive.name].name if directive.name in BY_NAME else directive.name
@@ -402,7 +490,9 @@ def _check_conflict(
         parser.error(f"{refusal}; remove it, or run pyredis-server instead")
     if kind and name in ("unixsocket", "pidfile"):
         parser.error(f"{refusal}, since all servers would share that path; remove it")
-    if is_production and name in _PRODUCTION_DIRECTIVES:
+    if kind and options.host and name == "metrics-port":
+        parser.error(f"{refusal}, since all servers would share that port; use --production")
+    if options.production and name in _PRODUCTION_DIRECTIVES:
         parser.error(f"{refusal}, since --production sets it")
 
 
@@ -414,7 +504,8 @@ def _check_directive(
     if name in _KINDS_BY_OPTION:
         parser.error(f"--{name} is an option of: pyredis up {_KINDS_BY_OPTION[name]}")
     if is_pyredis and name not in BY_NAME and name not in _UNCHECKED_DIRECTIVES:
-        similar = difflib.get_close_matches(name, [*KINDS[kind], *BY_NAME], n=1, cutoff=0.8)
+        known = [*KINDS[kind], "host", "name", *BY_NAME]
+        similar = difflib.get_close_matches(name, known, n=1, cutoff=0.8)
         hint = f"; did you mean --{similar[0]}?" if similar else ""
         parser.error(f"{directive.label} is neither an option nor a directive{hint}")
     if not values:

@@ -11,12 +11,13 @@ import hashlib
 import importlib.util
 import json
 import secrets
+import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
 from pyredis.config.kinds import quoted
-from pyredis.local import GROUP_NAME, HOST, NodeSpec
+from pyredis.local import HOST, NodeSpec
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.layout import Layout
@@ -76,7 +77,8 @@ def secured(layout: Layout, folder: Path) -> Layout:
 
     The certificates and the passwords are written to the private ``folder``, unless it has them.
     """
-    passwords = _load_secrets(layout, folder)
+    _provide_certificate(layout, folder)
+    passwords = _load_passwords(folder)
     admin = Target(tls=True, ca_file=str(folder / "ca.pem"))
     logins = {user: admin._replace(user=user, password=each) for user, each in passwords.items()}
 
@@ -86,7 +88,7 @@ def secured(layout: Layout, folder: Path) -> Layout:
             lines.append(f"ha-extensions {EXTENSIONS[layout.kind]}")
         # What the user has set for the servers comes last. Sentinel must know its group first.
         if node.is_sentinel:
-            lines += (*node.directives, *_for_sentinel(passwords))
+            lines += (*node.directives, *_for_sentinel(layout.group_name, passwords))
         else:
             lines += (*_for_server(layout, passwords), *node.directives)
         return node._replace(directives=tuple(lines), login=logins["admin"])
@@ -94,23 +96,37 @@ def secured(layout: Layout, folder: Path) -> Layout:
     return layout._replace(nodes=tuple(map(secure, layout.nodes)), logins=logins)
 
 
-def _load_secrets(layout: Layout, folder: Path) -> dict[str, str]:
-    """Return the password of each user. The first call for a folder creates all secrets."""
+def _provide_certificate(layout: Layout, folder: Path) -> None:
+    """Create an authority and a certificate, unless the folder has one for all hosts of the group.
+
+    The address behind the name of ``--host`` may differ from one run with ``--keep`` to the next.
+    """
+    node_hosts = (host for node in layout.nodes for host in (node.host, node.client_host))
+    hosts = dict.fromkeys([HOST, "localhost", *node_hosts])
+    record = folder / "certified-hosts"
+    if record.exists() and hosts.keys() <= set(record.read_text("utf-8").split()):
+        return
+    import trustme
+
+    if (folder / "ca.pem").exists():
+        print(f"pyredis up: {folder / 'ca.pem'} is replaced, for a new address.", file=sys.stderr)
+    # One certificate for all nodes, since a proxy leads to any of them under its own address.
+    # The authority's key is never saved, so nobody can issue another.
+    authority = trustme.CA(organization_name="pyredis up")
+    certificate = authority.issue_cert(*hosts).private_key_and_cert_chain_pem
+    certificate.write_to_path(folder / "server.pem")
+    (folder / "server.pem").chmod(0o600)  # for copies; the folder protects the original
+    authority.cert_pem.write_to_path(folder / "ca.pem")
+    record.write_text("\n".join(hosts), "utf-8")
+
+
+def _load_passwords(folder: Path) -> dict[str, str]:
+    """Return the password of each user. The first call for a folder creates them."""
     path = folder / "passwords.json"
     if not path.exists():
-        import trustme
-
-        # One certificate for all nodes, since a proxy leads to any of them under its own address.
-        # The authority's key is never saved, so nobody can issue another.
-        authority = trustme.CA(organization_name="pyredis up")
-        hosts = dict.fromkeys([HOST, "localhost", *(node.host for node in layout.nodes)])
-        certificate = authority.issue_cert(*hosts).private_key_and_cert_chain_pem
-        certificate.write_to_path(folder / "server.pem")
-        authority.cert_pem.write_to_path(folder / "ca.pem")
         passwords = {user: secrets.token_hex(16) for user in _SERVER_USERS}
         path.write_text(json.dumps(passwords, indent=2), "utf-8")
-        for each in path, folder / "server.pem":
-            each.chmod(0o600)  # for copies; the folder protects the originals
+        path.chmod(0o600)
     found: dict[str, str] = json.loads(path.read_text("utf-8"))
     return found
 
@@ -136,9 +152,9 @@ def _for_server(layout: Layout, passwords: Mapping[str, str]) -> Iterator[str]:
         yield from ("min-replicas-to-write 1", "min-replicas-max-lag 5")
 
 
-def _for_sentinel(passwords: Mapping[str, str]) -> Iterator[str]:
+def _for_sentinel(name: str, passwords: Mapping[str, str]) -> Iterator[str]:
     yield from _users(_SENTINEL_USERS, passwords)
-    yield f"sentinel auth-user {GROUP_NAME} sentinel"
-    yield f"sentinel auth-pass {GROUP_NAME} {passwords['sentinel']}"
+    yield f"sentinel auth-user {name} sentinel"
+    yield f"sentinel auth-pass {name} {passwords['sentinel']}"
     yield "sentinel sentinel-user sentinel"
     yield f"sentinel sentinel-pass {passwords['sentinel']}"

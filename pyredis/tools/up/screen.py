@@ -141,7 +141,7 @@ def _servers(view: View) -> Table:
                 cells.insert(0, str(seen.member.epoch))
                 if not seen.primary:
                     role += f" {_slots(seen.member)}"
-            _add(table, node, [role, *cells])
+            _add(table, view, node, [role, *cells])
         else:
             _add_absent(table, view, node)
     return table
@@ -154,7 +154,7 @@ def _members(view: View) -> Table:
         if isinstance(seen, ServerStatus) and (raft := seen.raft) is not None:
             leader = view.layout.name_of(raft.leader) if raft.leader else "none"
             numbers = (f"{each:,}" for each in (raft.last_index, raft.commit_index, seen.keys))
-            _add(table, node, [raft.role, str(raft.term), leader, *numbers])
+            _add(table, view, node, [raft.role, str(raft.term), leader, *numbers])
         else:
             _add_absent(table, view, node)
     return table
@@ -191,7 +191,7 @@ def _sentinels(view: View) -> Table:
         seen = view.now(node)
         if isinstance(seen, SentinelStatus):
             primary = view.layout.name_of(seen.primary)
-            _add(table, node, [primary, str(seen.epoch), _down(view.layout, seen)])
+            _add(table, view, node, [primary, str(seen.epoch), _down(view.layout, seen)])
         else:
             _add_absent(table, view, node)
     return table
@@ -216,7 +216,10 @@ def _table(view: View, title: str, *columns: str) -> Table:
     table.add_column("")
     for header, texts in (
         (title, [node.name for node in view.layout.nodes]),
-        ("ADDRESS", [node.endpoint for node in view.layout.nodes]),
+        (
+            "PORT" if view.layout.site else "ADDRESS",
+            [_place(view, node) for node in view.layout.nodes],
+        ),
     ):
         table.add_column(header, min_width=max(map(len, texts)), no_wrap=True)
     for header in columns:
@@ -225,8 +228,13 @@ def _table(view: View, title: str, *columns: str) -> Table:
     return table
 
 
-def _add(table: Table, node: NodeSpec, cells: Iterable[str]) -> None:
-    table.add_row(Text("●", "green"), node.name, node.endpoint, *cells)
+def _place(view: View, node: NodeSpec) -> str:
+    """Return a node's address, without the host of ``--host``, which would crowd out the rest."""
+    return str(node.port) if view.layout.site else node.endpoint
+
+
+def _add(table: Table, view: View, node: NodeSpec, cells: Iterable[str]) -> None:
+    table.add_row(Text("●", "green"), node.name, _place(view, node), *cells)
 
 
 def _add_absent(table: Table, view: View, node: NodeSpec) -> None:
@@ -237,7 +245,7 @@ def _add_absent(table: Table, view: View, node: NodeSpec) -> None:
         State.NEW: "starting",
         State.RUNNING: str(view.now(node)) or "no answer",
     }.get(state, str(state))
-    table.add_row(Text(mark, color), node.name, node.endpoint, Text(why, color))
+    table.add_row(Text(mark, color), node.name, _place(view, node), Text(why, color))
 
 
 def rendered(

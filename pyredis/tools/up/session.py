@@ -23,7 +23,7 @@ from pyredis.tools.up import clients, control, kept
 from pyredis.tools.up.actions import Actions
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import WatchedGroup
-from pyredis.tools.up.layout import Layout
+from pyredis.tools.up.layout import Layout, port_ranges
 
 if TYPE_CHECKING:
     from pyredis.tools.up.companions import Companions
@@ -74,7 +74,10 @@ def open_session(plan: Plan) -> Iterator[Session]:
                 stack.callback(companions.close)
             url = _serve_page(group) if plan.has_page else ""
             session = Session(group, plan.keep, url, companions, has_command=bool(plan.command))
-            nodes = [control.NodeEntry(each.name, each.host, each.port) for each in layout.nodes]
+            nodes = [
+                control.NodeEntry(each.name, each.host, each.port, layout.hosts_of(each))
+                for each in layout.nodes
+            ]
             control.serve(plan.home, nodes, session.answer)
         except OSError as error:
             raise ToolError(f"Cannot prepare {plan.keep or plan.home}: {reason(error)}") from error
@@ -172,6 +175,10 @@ class Session:
         group = self.group
         layout = self.group.layout
         parts = clients.lines(layout, group.entry())
+        if layout.site is not None:
+            ips = " and ".join(layout.site.listening_ips)
+            addresses = f"{layout.site.host}:{port_ranges(layout)}"
+            parts.append([f"Clients use {addresses}; the nodes listen on {ips}"])
         if self._companions and self._is_ready:
             parts.append([*self._companions.lines()])
         if layout.rules:
@@ -191,6 +198,8 @@ class Session:
         return {
             "kind": layout.kind,
             "nodes": [[each.name, each.host, each.port, each.run_id] for each in layout.nodes],
+            "addresses": layout.names_by_address,
+            "group_name": layout.group_name,
             "targets": {each.name: [*each.target] for each in layout.nodes},
             "primary": self.group.entry().name,
             "keep": str(self._keep or ""),

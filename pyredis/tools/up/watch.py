@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from pyredis.local import GROUP_NAME, NodeSpec
+from pyredis.local import NodeSpec
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
 from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.nodes import read_line
@@ -132,10 +132,11 @@ class Watch:
 
     def _poll(self, node: NodeSpec, client: Client) -> Observation:
         if node.is_sentinel:
+            name = self._layout.group_name
             return parse_sentinel(
-                client.call("SENTINEL", "MASTER", GROUP_NAME),
-                client.call("SENTINEL", "REPLICAS", GROUP_NAME),
-                client.call("SENTINEL", "SENTINELS", GROUP_NAME),
+                client.call("SENTINEL", "MASTER", name),
+                client.call("SENTINEL", "REPLICAS", name),
+                client.call("SENTINEL", "SENTINELS", name),
             )
         offsets = {
             each.endpoint: seen.offset
