@@ -78,6 +78,8 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     for system, is_here in ("linux", sys.platform == "linux"), ("unix", sys.platform != "win32"):
         if not is_here and (only := item.get_closest_marker(system)):
             pytest.skip(f"needs {system.title()}: {only.args[0]}")
+    if (marker := item.get_closest_marker("root")) and os.geteuid():
+        _unavailable(item.config, f"needs root: {marker.args[0]}")
     for marker in item.iter_markers("needs"):
         for program in marker.args:
             _require(item.config, program)

@@ -8,6 +8,8 @@ The Compose files run under Docker, and the Kubernetes manifests in a cluster th
     full_stops.py      a whole group stops, and returns in random order
     docker.py          a Compose project and its containers
     compose.py         the Compose files and the proxies
+    recipes.py         the recipes of docs/containers.md, for ``pyredis up``
+    application.py     their application; with application.js, also that of tests/tools/
     kubectl.py         a namespace and its pods
     relay.py           the program in the client pod
     kubernetes.py      the manifests under a kubelet

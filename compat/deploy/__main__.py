@@ -11,6 +11,7 @@ The command of --inspect runs in each deployment once it is stable, and must suc
 it is `pyredis doctor`, which must have no findings. It gets NODE_HOST, NODE (host:port), SENTINEL
 (empty in a cluster), CLIENT_OPTIONS and REDISCLI_AUTH.
 
+The part compose-recipes runs docs/containers.md, with `pyredis up` on the host or in a container.
 The parts compose-* need a Docker engine on this host, Compose 2.30 or newer, and the ports that the
 files publish. They build the image pyredis, and remove their containers and volumes. On a host
 without a running engine, set PYREDIS_DOCKER_WRAPPER to a command that provides one while it runs
@@ -38,7 +39,7 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from compat.deploy import compose, control_plane, docker, kubernetes
+from compat.deploy import compose, control_plane, docker, kubernetes, recipes
 from compat.deploy.checks import LOG_LINES, Failed, passed, program
 from compat.deploy.defects import DEFECTS
 from compat.deploy.deployment import Deployment
@@ -60,6 +61,7 @@ COMPOSE_PARTS: Final = {
     "compose-cluster": compose.check_cluster,
     "compose-host": compose.check_host,
     "compose-tls": compose.check_tls,
+    "compose-recipes": recipes.check,
 }
 KUBERNETES_PARTS: Final = {
     "kubernetes-group": kubernetes.check_group,

@@ -1,4 +1,4 @@
-"""What all checks use: verdicts, programs, and the commands of docs/deploy.md.
+"""What all checks use: verdicts, programs, and the commands of the manual.
 
 Commands run in the working directory, which has a copy of ``deploy/`` that a check may change.
 """
@@ -52,14 +52,18 @@ def run(*command: object, env: Mapping[str, str] | None = None, text: str = "") 
     return done.stdout
 
 
-def documented(title: str) -> str:
-    """Return the shell block of docs/deploy.md that has this title."""
-    text = (ROOT / "docs" / "deploy.md").read_text()
-    return re.findall(rf'^```sh title="{title}"\n(.*?)^```', text, re.S | re.M)[0]
+def documented(title: str, page: str = "deploy.md") -> str:
+    """Return the block with this title, from a page in docs/."""
+    text = (ROOT / "docs" / page).read_text()
+    return re.findall(rf'^```\w+ title="{title}"\n(.*?)^```', text, re.S | re.M)[0]
 
 
-def run_documented(*titles: str, env: Mapping[str, str]) -> dict[str, str]:
-    """Run blocks of docs/deploy.md in one shell, and return its environment afterwards."""
-    script = "{\n" + "".join(map(documented, titles)) + "} >&2; env -0"
-    pairs = run("sh", "-ec", script, env=env).split("\0")[:-1]
+def run_documented(*titles: str, env: Mapping[str, str], page: str = "deploy.md") -> dict[str, str]:
+    """Run blocks of a page in one shell, and return its environment afterwards."""
+    return environment_after("".join(documented(title, page) for title in titles), env)
+
+
+def environment_after(script: str, env: Mapping[str, str]) -> dict[str, str]:
+    """Run a shell script, and return its environment afterwards. Raises Failed."""
+    pairs = run("sh", "-ec", f"{{\n{script}\n}} >&2; env -0", env=env).split("\0")[:-1]
     return dict(pair.split("=", 1) for pair in pairs)

@@ -29,6 +29,11 @@ class Network:
         self._namespaces: dict[str, int] = {}  # file descriptors, by host
         self._rule_numbers = itertools.count(100)
 
+    def close(self) -> None:
+        """Let each namespace end with its last process."""
+        for descriptor in self._router, *self._namespaces.values():
+            os.close(descriptor)
+
     def add_host(self) -> str:
         """Attach a new host to the router, and return its address."""
         number = len(self._namespaces) + 1
@@ -56,11 +61,9 @@ class Network:
     @contextlib.contextmanager
     def on(self, host: str) -> Iterator[None]:
         """Put the calling thread on a host, with the sockets and processes that it creates."""
-        _libc("setns", self._namespaces[host], _CLONE_NEWNET)
-        try:
+        with _returning():
+            _libc("setns", self._namespaces[host], _CLONE_NEWNET)
             yield
-        finally:
-            _libc("setns", self._router, _CLONE_NEWNET)
 
     def others(self, hosts: Iterable[str]) -> set[str]:
         """Return all hosts but these."""
@@ -89,6 +92,28 @@ class Network:
         ones = list(ones)
         routes = list(itertools.product(ones, self.others(ones) if others is None else others))
         return self.dropping([*routes, *((target, source) for source, target in routes)])
+
+
+@contextlib.contextmanager
+def private_network() -> Iterator[Network]:
+    """Make the calling thread the router of a new network, during a ``with`` block.
+
+    Raises OSError, as without root.
+    """
+    with _returning():
+        _libc("unshare", _CLONE_NEWNET)
+        with contextlib.closing(Network()) as network:
+            yield network
+
+
+@contextlib.contextmanager
+def _returning() -> Iterator[None]:
+    """Put the calling thread back into its present namespace after a ``with`` block."""
+    with open(_OWN_NAMESPACE, "rb") as original:
+        try:
+            yield
+        finally:
+            _libc("setns", original.fileno(), _CLONE_NEWNET)
 
 
 def _ip(commands: Iterable[str]) -> None:

@@ -52,6 +52,7 @@ nav:
       - Simulate your first experiment: tutorial-study.md
   - How to run a group:
       - up.md
+      - containers.md
       - production.md
       - tools.md
       - backup.md

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import os
+import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
+from tests.support import ROOT
 from tests.tools.shell import Shell
 from tests.tools.up import Start, Up
 
@@ -18,6 +21,17 @@ def shell(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shell]:
     umask = os.umask(0o022)  # transcripts show which files are private
     yield Shell(tmp_path, monkeypatch)
     os.umask(umask)
+
+
+@pytest.fixture(scope="session")
+def node_project(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A folder in which ioredis is installed."""
+    folder = tmp_path_factory.mktemp("node")
+    shutil.copy(ROOT / "examples/shop/package.json", folder)
+    subprocess.run(
+        ["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=folder, check=True
+    )
+    return folder
 
 
 @pytest.fixture

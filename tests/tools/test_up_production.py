@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -23,17 +22,6 @@ from tests.tools.up import LIMIT_S, Start, Up, homes, pasted, processes_of
 
 pytestmark = pytest.mark.timeout(300)
 Capture = pytest.CaptureFixture[str]
-
-
-@pytest.fixture(scope="module")
-def node_project(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder in which ioredis is installed."""
-    folder = tmp_path_factory.mktemp("node")
-    shutil.copy(ROOT / "examples/shop/package.json", folder)
-    subprocess.run(
-        ["npm", "install", "--silent", "--no-audit", "--no-fund"], cwd=folder, check=True
-    )
-    return folder
 
 
 def run(capsys: Capture, *words: str) -> str:
