@@ -11,6 +11,7 @@ import pytest
 
 from pyredis import local
 from pyredis.cluster.model.slots import tag_of
+from pyredis.protocol.client.blocking import ResponseError
 from pyredis.testing import Cluster
 from pyredis.tools.cli import main
 from pyredis.tools.cluster import atomic
@@ -18,6 +19,7 @@ from pyredis.tools.cluster.atomic import Patience
 from pyredis.tools.cluster.tasks import Task, query_tasks, symptom
 from pyredis.tools.cluster.views import query_view
 from pyredis.tools.console import Progress
+from tests.compat.behavior.servers import valkey_program
 
 KEYS = [b"{%s}%d" % (tag_of(slot), number) for slot in range(10) for number in range(100)]
 VALUE = b"v" * 1000  # The snapshot must be larger than the buffers on its way.
@@ -174,6 +176,19 @@ def test_different_programs_move_key_by_key(mixed: Moving, capsys: Capture) -> N
     assert "key by key: the two nodes run different programs" in capsys.readouterr().out
     assert states(mixed.target) == []
     assert has_all_keys(mixed.target)
+
+
+@pytest.mark.needs("micromamba")
+def test_an_old_replica_needs_a_move_key_by_key(
+    monkeypatch: pytest.MonkeyPatch, capsys: Capture
+) -> None:
+    new, old = local.PYREDIS, valkey_program()
+    for moving in started([(new, old), (new,), (new,)], monkeypatch):
+        assert moving.reshard() == 0
+        assert "has no CLUSTER MIGRATION" in capsys.readouterr().out
+        assert has_all_keys(moving.target)
+        with pytest.raises(ResponseError, match="cannot follow an atomic slot migration"):
+            moving.source.call("CLUSTER", "MIGRATION", "IMPORT", 0, 0)
 
 
 def test_a_user_without_the_permission_moves_key_by_key(moving: Moving, capsys: Capture) -> None:

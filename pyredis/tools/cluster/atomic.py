@@ -48,11 +48,12 @@ class _Program(NamedTuple):
     modules: frozenset[bytes]
 
 
-def obstacle(source: Client, target: Client) -> str:
+def obstacle(source: Client, target: Client, replicas: Iterable[Client]) -> str:
     """Return why slots should not move atomically between two nodes, or "" if they should.
 
     A Redis target drops the keys that it does not understand, and still reports success. MIGRATE
-    returns an error for them. Raises TransportError.
+    returns an error for them. One of the two nodes' ``replicas`` that lacks the command would keep
+    the keys that leave. Raises TransportError.
     """
     try:
         for client in (source, target):
@@ -69,7 +70,18 @@ def obstacle(source: Client, target: Client) -> str:
         return f"{target.target.name} runs an older version"
     if not sending.modules <= receiving.modules:
         return f"{target.target.name} lacks a module"
+    if old := next(filter(_lacks_migration, replicas), None):
+        return f"the replica {old.target.name} has no CLUSTER MIGRATION"
     return ""
+
+
+def _lacks_migration(replica: Client) -> bool:
+    """A replica that is loading or has just failed is no reason to move key by key."""
+    try:
+        query_tasks(replica)
+    except ClientError as error:
+        return isinstance(error, ResponseError) and lacks_command(error)
+    return False
 
 
 def _program(client: Client) -> _Program:

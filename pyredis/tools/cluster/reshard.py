@@ -212,7 +212,10 @@ def _print_stuck(found: Sequence[tuple[Line, Stuck]]) -> None:
 
 
 def _obstacle(inspector: Inspector, move: Move) -> str:
-    return atomic.obstacle(inspector.client(move.source), inspector.client(move.target))
+    source, target = inspector.client(move.source), inspector.client(move.target)
+    nodes = [view.myself for view in inspector.views]
+    replicas = [node for node in nodes if node.primary_id in (move.source.id, move.target.id)]
+    return atomic.obstacle(source, target, map(inspector.client, replicas))
 
 
 def _print_obstacles(inspector: Inspector, moves: Sequence[Move]) -> None:
