@@ -9,6 +9,8 @@ chosen at random. All nodes flagged PFAIL are added. Gossip has three purposes:
   wall-clock seconds, so this only works between nodes whose clocks agree.
 
 Gossip is accepted only from a member, which keeps separate clusters from merging by accident.
+
+Redis: ``clusterSetGossipEntry``, ``clusterProcessGossipSection``.
 """
 
 from typing import Final

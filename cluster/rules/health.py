@@ -12,6 +12,7 @@ FAIL starts an automatic failover.
 The size of that majority comes from the *voters*, the primaries with slots. But the report of a
 primary without slots counts too, although it has no vote in the election.
 
+Redis: ``markNodeAsFailingIfNeeded``, ``clearNodeFailureIfNeeded``.
 Specification: "Failure detection".
 """
 

@@ -7,6 +7,8 @@ are used together can be kept in one slot:
     user:1000          1649
     {user:1000}:name   1649
     {}user:1000        the whole name is hashed, since the tag is empty
+
+Redis: ``keyHashSlot``.
 """
 
 from __future__ import annotations

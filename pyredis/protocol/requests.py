@@ -10,6 +10,8 @@ The fast parser (``pipelines.py``) reads the common case, and leaves all other i
 
 Source: redis.io, "Redis serialization protocol specification". The limits and the error texts are
 those of Redis.
+
+Redis: ``processMultibulkBuffer``, ``processInlineBuffer``.
 """
 
 from __future__ import annotations

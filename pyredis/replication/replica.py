@@ -30,6 +30,8 @@ here (see ``Replica.suspend``), because every attempt would cost that primary an
 Source: redis.io, "Replication", and the behaviour of redis-server 7. Differs from Redis: a
 completely received snapshot is loaded even if the link is lost, and a partial resync follows;
 ``loading`` is a separate state (in Redis it is part of the transfer). All times are monotonic.
+
+Redis: ``syncWithMaster``, ``slaveTryPartialResynchronization``, ``readSyncBulkPayload``.
 """
 
 from __future__ import annotations

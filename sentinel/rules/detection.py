@@ -4,6 +4,8 @@ No timeout can tell a dead server from a slow one or from a broken network. So a
 does not answer one Sentinel is only *subjectively down* (SDOWN). A primary is *objectively down*
 (ODOWN) when at least ``quorum`` Sentinels see it as SDOWN, and only then can an election start.
 Replicas and Sentinels are never ODOWN.
+
+Redis: ``sentinelCheckSubjectivelyDown``, ``sentinelCheckObjectivelyDown``.
 """
 
 from pyredis.base.timers import NEVER

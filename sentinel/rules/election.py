@@ -13,6 +13,8 @@ won as soon as the tally has ``votes_needed`` votes for it, and it gives up afte
 An *attempt* is an election and, if the candidate wins, the failover that follows. A Sentinel that
 has started an attempt, or voted for another's, starts no new one for twice ``failover-timeout``
 (6 minutes by default), even if that attempt fails.
+
+Redis: ``sentinelStartFailoverIfNeeded``, ``sentinelVoteLeader``, ``sentinelGetLeader``.
 """
 
 from functools import partial

@@ -14,6 +14,8 @@ new. Keys with equal records share one object, so a record costs only its entry 
 Source: the Redis documentation, "Key eviction". Differs from Redis: under LRM, a write command
 that turns out to change nothing updates the time, too. BZPOPMIN, BZPOPMAX and BZMPOP count as one
 access, not two. A key keeps its LFU counter in RENAME and MOVE, where Redis 8.8 resets it.
+
+Redis: ``updateLFU``, ``LFULogIncr``, ``LFUDecrAndReturn``, ``estimateObjectIdleTime``.
 """
 
 from __future__ import annotations

@@ -16,6 +16,9 @@ is lazy: a lookup deletes an expired key before it answers. Active expiry is in 
 
 To save memory, a small collection may be stored *packed*, as one byte string. ``read`` and
 ``write`` unpack it, and nothing else about ``packer`` matters here.
+
+Redis: ``lookupKey``, ``expireIfNeeded``, ``setKey``, ``dbAdd``, ``dbDelete``,
+``signalModifiedKey``.
 """
 
 from __future__ import annotations

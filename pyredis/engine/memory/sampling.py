@@ -19,6 +19,8 @@ first database loses its keys first. A random policy needs no pool: the database
 
 Source: the Redis documentation, "Key eviction". Differs from Redis: a key that was accessed while
 it was in the pool is not evicted because of its outdated rank.
+
+Redis: ``evictionPoolPopulate``, ``performEvictions``.
 """
 
 from __future__ import annotations
