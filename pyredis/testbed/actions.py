@@ -52,6 +52,7 @@ from pyredis.lab.scenario.actions.network import (
 )
 from pyredis.lab.scenario.actions.operator import (
     Command,
+    Move,
     OperatorAction,
     PauseActor,
     ResumeActor,
@@ -70,6 +71,7 @@ from pyredis.lab.scenario.actions.process import (
     Stop,
 )
 from pyredis.lab.scenario.actions.targets import names_of
+from pyredis.lab.scenario.move import move
 from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.procedure import WAIT_MS, Procedure, RunningProcedure, arguments
 from pyredis.lab.scenario.switch import switch
@@ -250,6 +252,8 @@ class Operator:
                 self._scenario_run.send([action])
             case Switch():
                 self._perform(action, switch(group, group.kind, action.name, group.ip_and_port))
+            case Move():
+                self._perform(action, move(group, action.slots, action.name))
             case TimeOut():
                 raise NotImplementedError(action.spec.runs_on.why_not_real)
             case PauseActor() | ResumeActor():

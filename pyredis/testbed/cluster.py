@@ -9,9 +9,11 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from pyredis.cluster.model.slots import parse
 from pyredis.lab.cluster import operator
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext
 from pyredis.lab.scenario.actions.cluster import ClusterAction
+from pyredis.lab.scenario.groups import as_fields
 from pyredis.lab.scenario.procedure import Procedure
 from pyredis.protocol.client.replies import Failure, text
 from pyredis.protocol.nodes import read_line
@@ -34,6 +36,7 @@ def _views(run: RealRun) -> dict[str, NodeView]:
         for own in lines:
             if "myself" in own.flags:
                 known = {line.id: line.slots for line in lines if "handshake" not in line.flags}
+                tasks = _tasks(run, name)
                 views[name] = NodeView(
                     id=own.id,
                     is_replica=not own.is_primary,
@@ -44,8 +47,21 @@ def _views(run: RealRun) -> dict[str, NodeView]:
                     known=known,
                     count_keys=partial(_count_keys, run, name),
                     offset=partial(_offset, run, name),
+                    atomic_import=tasks.get("import", 0),
+                    atomic_export=tasks.get("migrate", 0),
                 )
     return views
+
+
+def _tasks(run: RealRun, name: str) -> dict[str, int]:
+    """Return the slots of a node's atomic migration that has not ended, by its operation."""
+    reply = run.ask(name, ["CLUSTER", "MIGRATION", "STATUS", "ALL"])
+    tasks = map(as_fields, reply) if isinstance(reply, list) else ()
+    return {
+        task["operation"]: parse(task["slots"])
+        for task in tasks
+        if task["state"] not in ("completed", "canceled")
+    }
 
 
 def _offset(run: RealRun, name: str) -> int:

@@ -54,7 +54,14 @@ from pyredis.lab.scenario.actions.network import (
     SetNetwork,
     Throttle,
 )
-from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor, Switch, TimeOut
+from pyredis.lab.scenario.actions.operator import (
+    Command,
+    Move,
+    PauseActor,
+    ResumeActor,
+    Switch,
+    TimeOut,
+)
 from pyredis.lab.scenario.actions.process import KillChild
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
@@ -182,6 +189,7 @@ EFFECTS: Final[dict[type[Action], Effect]] = {
     ),
     Command: Effect(WRITE, _ARRIVED),
     Reshard: Effect("reshard 0-1 to b", "owner 1 == b", deployment=_CLUSTER),
+    Move: Effect("move 0-1 to b", "owner 1 == b", deployment=_CLUSTER),
     Abort: Effect("abort 0", _NO_OPEN_SLOT, before=[_OPEN_SLOT], deployment=_CLUSTER),
     Fix: Effect("fix", _NO_OPEN_SLOT, before=[_OPEN_SLOT], deployment=_CLUSTER),
     Repair: Effect("repair", _NO_OPEN_SLOT, before=[_OPEN_SLOT], deployment=_CLUSTER),

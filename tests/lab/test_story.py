@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from pyredis.base.interfaces.machine import Decision
+from pyredis.cluster.migration import outcomes
 from pyredis.cluster.model import events as cluster_events
 from pyredis.cluster.model.events import Ineligibility
 from pyredis.cluster.server.explain import Wait
@@ -103,10 +104,10 @@ def test_recording_changes_no_random_run(kind: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("kind", "module"), [("sentinels", sentinel_events), ("cluster", cluster_events)]
+    ("kind", "modules"), [("sentinels", [sentinel_events]), ("cluster", [cluster_events, outcomes])]
 )
-def test_every_typed_event_has_a_sentence(kind: str, module: object) -> None:
-    values = vars(module).values()
+def test_every_typed_event_has_a_sentence(kind: str, modules: list[object]) -> None:
+    values = [value for module in modules for value in vars(module).values()]
     types = {each for each in values if isinstance(each, type) and issubclass(each, Decision)}
     bases = {base for each in types for base in each.__bases__}
     assert {each.__name__ for each in types - bases} == set(KINDS[kind].narrator.sentences)

@@ -105,7 +105,10 @@ def test_every_action_in_the_help_of_up_is_a_line_of_a_scenario(setup: str, prim
     forms = re.findall(r"pyredis up (.+?)(?:  |\n)", HELP.partition("The actions are")[2])
     assert forms == [each.spec.syntax for each in ACTION_TYPES if each.spec.runs_on.up_command]
     for form in forms:
+        if "SLOTS" in form and "cluster" not in setup:
+            continue
         line = re.sub(r"[][]", "", form).replace("TIME", "1s").replace("COMMAND", "PING")
+        line = line.replace("SLOTS", "0-99")
         line = re.sub("NODES?", "b" if "switch" in line else primary, line, count=1)
         scenario = parse_demanding(f"{setup}at 1s {re.sub('NODES?', 'b', line)}")
         assert parse_demanding(render(scenario)).steps[0].action == scenario.steps[0].action

@@ -9,6 +9,7 @@ from urllib.request import Request, urlopen
 import pytest
 
 from pyredis.lab.scenario.actions import BY_VERB, Action
+from pyredis.lab.scenario.actions.operator import Move
 from pyredis.lab.scenario.expect import check_condition
 from pyredis.lab.story.format import Story
 from pyredis.local import wait_until
@@ -75,7 +76,7 @@ def test_an_action_is_refused_with_a_hint(
 
 @pytest.mark.slow
 @pytest.mark.linux("the nodes use several loopback addresses")
-@for_each_action(lambda each: each.spec.runs_on.up_command)
+@for_each_action(lambda each: each.spec.runs_on.up_command and each is not Move)
 def test_an_action_has_its_effect(action_type: type[Action], start: Start) -> None:
     effect = effect_of(action_type)
     group = RunningGroup(start)
@@ -91,3 +92,15 @@ def test_an_action_has_its_effect(action_type: type[Action], start: Start) -> No
         return not any(check_condition(each, group) for each in conditions)
 
     wait_until(has_effect, LIMIT_S / 2, f"this shows: {states or effect.condition}", poll_s=0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.linux("the nodes use several loopback addresses")
+def test_slots_move_atomically(start: Start) -> None:
+    up = start("cluster")
+    assert cli.main(["up", "move", "0-99", "to", "primary", "of", "slot", "9000"], "pyredis") == 0
+
+    def has_moved() -> bool:
+        return "completed" in str(up.ask("CLUSTER", "MIGRATION", "STATUS", "ALL"))
+
+    wait_until(has_moved, LIMIT_S, "node-1 has given the slots away", poll_s=0.1)

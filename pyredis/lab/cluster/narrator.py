@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.quorum import majority
 from pyredis.cluster.model import messages as bus
 from pyredis.cluster.model import packets, slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
-from pyredis.cluster.model.nodes import Health
+from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import election as rules
 from pyredis.cluster.rules import health
 from pyredis.cluster.rules.availability import why_down
 from pyredis.cluster.server import explain
 from pyredis.cluster.server.service import ClusterNode
+from pyredis.lab.cluster.moves import channels
 from pyredis.lab.run.narrator import (
     OVERDUE_MS,
     Answer,
@@ -37,6 +38,7 @@ from pyredis.lab.wording import listed
 if TYPE_CHECKING:
     from pyredis.cluster.model.failover import Election
     from pyredis.node.node import Node
+    from pyredis.protocol.client.replies import Reply
 
 _PACKET_NAMES: Final = (
     "PING PONG MEET FAIL PUBLISH AUTH_REQUEST AUTH_ACK UPDATE MFSTART MODULE PUBLISHSHARD".split()
@@ -99,6 +101,28 @@ _SENTENCES: Final = {
     "ManualFailoverTimedOut": Sentence(
         "gave up the manual failover after {limit_ms:ms}", is_major=True
     ),
+    "MigrationStarted": Sentence(
+        "began to {operation:side} slots {slots}, which move from {source_id} to {target_id}",
+        is_major=True,
+    ),
+    "SnapshotApplied": Sentence(
+        "had the snapshot of slots {slots}, and {buffered_bytes} bytes of later writes to apply"
+    ),
+    "HandoffStarted": Sentence(
+        "began the handoff of slots {slots}, since {target_id} lagged by {lag_bytes} bytes "
+        "(limit: {lag_max_bytes})",
+        is_major=True,
+    ),
+    "MigrationCompleted": Sentence(
+        "completed the move of slots {slots}: {target_id} has claimed them "
+        "with config epoch {config_epoch}",
+        is_major=True,
+    ),
+    "MigrationFailed": Sentence(
+        "gave up its attempt to {operation:side} slots {slots} in the state {state}: {reason}",
+        is_major=True,
+    ),
+    "SlotsTrimmed": Sentence("trimmed slots {slots} (keys deleted: {keys})"),
 }
 
 
@@ -164,6 +188,8 @@ _TERMS: Final = {
     "config epoch": "The epoch in which a primary got its slots. Of two claims, the higher wins.",
     "migrating": "This node is moving the keys of a slot to another node.",
     "importing": "This node is receiving the keys of a slot from another node.",
+    "handoff": "The end of an atomic move: the source pauses writes until the target's claim.",
+    "trimmed": "The node has deleted its copy of slots that it does not serve.",
     "refuses": "The node answers CLUSTERDOWN, because in its view not all slots are served.",
     "MOVED": "A reply: another node owns this slot. Ask that node from now on.",
     "ASK": "A reply: this key has already moved. Ask the other node, this once.",
@@ -200,6 +226,14 @@ class ClusterNarrator(Narrator):
             manual=cluster.manual_failover.is_electing,
         )
 
+    def request(self, name: str, argv: list[Any], to: str, names: Names) -> Content | None:
+        """Describe a request of the target of an atomic move."""
+        return channels.describe_request(argv, to)
+
+    def reply(self, request: str, reply: Reply, to: str, names: Names) -> Content | None:
+        """Describe a message of the source of an atomic move."""
+        return channels.describe_reply(request, reply, to)
+
     def reader(self, first: bytes) -> MessageReader | None:
         """Return a decoder if the connection is a link of the cluster bus."""
         return _BusReader() if first.startswith(packets.SIGNATURE) else None
@@ -219,8 +253,8 @@ def _state(node: ClusterNode, clock: Clock, names: Names) -> State:
         "phase": _phase(election),
         "deadline": next_deadline(clock, _timers(node, clock, names)),
         "slots": [list(each) for each in slots.ranges(cluster.myself.slots)],
-        "migrating": _moves({slot: peer.id for slot, peer in cluster.migrating.items()}, names),
-        "importing": _moves({slot: peer.id for slot, peer in cluster.importing.items()}, names),
+        "migrating": _moves(cluster.migrating, names) + _atomic_move(node, "migrate", names),
+        "importing": _moves(cluster.importing, names) + _atomic_move(node, "import", names),
         "refuses": "" if cluster.is_ok else _REFUSALS.get(why_down(cluster), "refused clients"),
         "primaries": sorted(ids.get(each.id, each.id[:8]) for each in cluster.voters()),
         **_counts(node, names, election),
@@ -249,16 +283,25 @@ def _counts(node: ClusterNode, names: Names, election: Election | None) -> State
     return counts
 
 
-def _moves(peer_ids: dict[int, str], names: Names) -> list[list[int | str]]:
+def _moves(peers: Mapping[int, KnownNode], names: Names) -> list[list[int | str]]:
     """Convert the peer of each moving slot to ranges: the first slot, the last, and the peer."""
     masks: dict[str, int] = defaultdict(int)
-    for slot, peer_id in peer_ids.items():
-        masks[peer_id] |= 1 << slot
+    for slot, peer in peers.items():
+        masks[peer.id] |= 1 << slot
     return [
         [first, last, names.named(peer_id)]
         for peer_id, mask in masks.items()
         for first, last in slots.ranges(mask)
     ]
+
+
+def _atomic_move(node: ClusterNode, operation: str, names: Names) -> list[list[int | str]]:
+    """Return the ranges of a running attempt in which the node has this part, as ``_moves``."""
+    task = node.service.migrations.task
+    if task is None or not task.is_running or task.operation != operation:
+        return []
+    peer = names.named(task.source_id if operation == "import" else task.target_id)
+    return [[first, last, peer] for first, last in slots.ranges(task.slots)]
 
 
 def _timers(node: ClusterNode, clock: Clock, names: Names) -> Iterator[Timer]:

@@ -1,7 +1,7 @@
 """The operator of a cluster: the actions of a scenario that consist of many commands.
 
     reshard 0-99 to b1    moves slots key by key to the shard of b1
-    abort 0-99            cancels such moves, if no key has moved yet
+    abort 0-99            cancels such moves, if no key has moved yet, and atomic moves
     fix                   redis-cli --cluster fix
     add-node x            introduces x as a primary without slots
     add-replica x to b1   introduces x as a replica in the shard of b1
@@ -19,6 +19,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never, cast
 
+from pyredis.cluster.migration.source import Source
+from pyredis.cluster.migration.target import Target
 from pyredis.cluster.model.slots import ALL, parse, ranges, span
 from pyredis.lab.cluster import resharding
 from pyredis.lab.cluster.operator_context import NodeView, OperatorContext, send_to_all
@@ -41,6 +43,7 @@ if TYPE_CHECKING:
 
 _JOIN_WAITS: Final = 20
 _REPAIR_ROUNDS: Final = 8
+_IMPORT_WAITS: Final = 100  # in each round
 _MEMBERSHIP: Final = ALL + 1  # the bit after those of the slots
 
 
@@ -160,6 +163,8 @@ def _repair(context: OperatorContext) -> Procedure:
             procedure = _cover(views, uncovered)
         elif resharding.open_slots(views):
             procedure = resharding.close_open_slots(context)
+        elif any(view.atomic_import for view in views.values()):
+            procedure = _await_imports(context)
         else:
             return
         try:
@@ -168,6 +173,15 @@ def _repair(context: OperatorContext) -> Procedure:
             context.run.remark(f"repair: {error}")
         yield WAIT
     raise ProcedureError(f"the cluster is not repaired after {_REPAIR_ROUNDS} rounds")
+
+
+def _await_imports(context: OperatorContext) -> Procedure:
+    """Wait for the atomic moves. With nothing else to repair, they must end by themselves."""
+    for _ in range(_IMPORT_WAITS):
+        if not any(view.atomic_import for view in context.primaries().values()):
+            return
+        yield WAIT
+    raise ProcedureError("an atomic move does not end")
 
 
 def _replace_lost_nodes(context: OperatorContext, stale: dict[str, int]) -> Procedure:
@@ -233,6 +247,13 @@ def _views(run: Simulation) -> dict[str, NodeView]:
             known={node.id: node.slots for node in each.nodes.values()},
             count_keys=each.server.count_keys,
             offset=each.server.offset,
+            atomic_import=_task_slots(nodes[name], Target),
+            atomic_export=_task_slots(nodes[name], Source),
         )
         for name, each in clusters.items()
     }
+
+
+def _task_slots(node: SimClusterNode, side: type[Source | Target]) -> int:
+    task = node.migrations.task
+    return task.slots if isinstance(task, side) else 0

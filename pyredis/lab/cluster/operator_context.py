@@ -42,6 +42,8 @@ class NodeView(NamedTuple):
     known: Mapping[str, int]  # the slots of every node that it knows, by ID
     count_keys: Callable[[int], int]  # of a slot
     offset: Callable[[], int]  # of replication
+    atomic_import: int = 0  # the slots of its atomic migration, if it is the target
+    atomic_export: int = 0  # the same if it is the source, also after a failed attempt
 
 
 class OperatorContext(NamedTuple):

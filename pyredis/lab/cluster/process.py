@@ -20,6 +20,7 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Decision
+    from pyredis.cluster.migration.service import Migrations
     from pyredis.cluster.model.view import Cluster
     from pyredis.lab.nodes.node import OnReply
     from pyredis.lab.world.network import Endpoint
@@ -62,6 +63,11 @@ class SimClusterNode(SimDataNode):
     def cluster(self) -> Cluster:
         """The node's cluster view, in the running process or the last one."""
         return self.server.parts.service.cluster
+
+    @property
+    def migrations(self) -> Migrations:
+        """The node's atomic slot migrations, in the running process or the last one."""
+        return self.server.parts.service.migrations
 
     @property
     def knows_others(self) -> bool:

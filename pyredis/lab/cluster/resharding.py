@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.cluster.model.slots import span
 from pyredis.lab.cluster.operator_context import send_to_all
 from pyredis.lab.scenario.procedure import Procedure, ProcedureError, Request
 from pyredis.protocol.client import error_texts
@@ -45,11 +46,13 @@ def reshard(context: OperatorContext, slots: Iterable[int], node: str) -> Proced
             yield from _move_slot(context, slot, owners[0], target)
 
 
-def abort(context: OperatorContext, slots: Iterable[int]) -> Procedure:
+def abort(context: OperatorContext, slots: range) -> Procedure:
     """Give up interrupted moves: tell all primaries that the owner keeps the slot.
 
-    A slot of which keys have already moved is left to ``fix``.
+    An atomic move is canceled. A slot of which keys have already moved is left to ``fix``.
     """
+    if (yield from _cancel_atomic_moves(context, span(slots[0], slots[-1]))):
+        return
     for slot in slots:
         views = context.primaries()
         owners = _owners(views, slot)
@@ -58,6 +61,19 @@ def abort(context: OperatorContext, slots: Iterable[int]) -> Procedure:
             continue
         for name in (*owners, *others):
             yield name, f"CLUSTER SETSLOT {slot} NODE {views[owners[0]].id}"
+
+
+def _cancel_atomic_moves(context: OperatorContext, slots: int) -> Generator[Request, Any, bool]:
+    """Cancel the tasks that overlap the bitmap ``slots``, and return whether there was one.
+
+    The target comes first, because it would take a cancellation on the source for a failure.
+    """
+    views = context.primaries()
+    targets = [name for name, view in views.items() if view.atomic_import & slots]
+    sources = [name for name, view in views.items() if view.atomic_export & slots]
+    for name in (*targets, *sources):
+        yield name, "CLUSTER MIGRATION CANCEL ALL"
+    return bool(targets or sources)
 
 
 def _move_slot(
@@ -200,6 +216,7 @@ def _finish_move(
 def close_open_slots(context: OperatorContext) -> Procedure:
     """End all interrupted migrations. Of a key on two nodes, keep the copy that clients use."""
     for slot in open_slots(context.primaries()):
+        yield from _cancel_atomic_moves(context, 1 << slot)  # They would block CLUSTER SETSLOT.
         views = context.primaries()
         owners = _owners(views, slot)
         if len(owners) != 1:

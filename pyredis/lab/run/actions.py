@@ -46,6 +46,7 @@ from pyredis.lab.scenario.actions.network import (
 )
 from pyredis.lab.scenario.actions.operator import (
     Command,
+    Move,
     OperatorAction,
     PauseActor,
     ResumeActor,
@@ -64,6 +65,7 @@ from pyredis.lab.scenario.actions.process import (
     Stop,
 )
 from pyredis.lab.scenario.actions.targets import name_of, names_of
+from pyredis.lab.scenario.move import move
 from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.switch import switch
 from pyredis.lab.world.world import US_PER_MS
@@ -235,6 +237,8 @@ def _operate(run: Simulation, action: OperatorAction) -> None:
         case Switch():
             procedure = switch(run, run.scenario.kind, action.name, run.ip_and_port)
             run.operator.perform(action, procedure)
+        case Move():
+            run.operator.perform(action, move(run, action.slots, action.name))
         case TimeOut():
             run.kind.operate(run, action)
         case PauseActor() | ResumeActor():

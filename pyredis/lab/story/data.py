@@ -54,7 +54,8 @@ class DataSampler:
             if isinstance(parts, ClusterNode):
                 self._moved.update(parts.service.cluster.migrating)
             streams = _streams(node) if self._has_streams else {}
-            version = node.position, parts.engine.ks.dirty, streams, len(self._moved)
+            ks = parts.engine.ks  # Trimming deletes keys after it has counted its one change.
+            version = node.position, ks.dirty, len(ks.dbs[0].data), streams, len(self._moved)
             if self._versions.get(node.name) != version:
                 self._versions[node.name] = version
                 yield node.name, streams | self._sample(node)

@@ -214,7 +214,7 @@ class MessageRecorder:
 
     def _on_replies(self, stream: _Stream, requests: _Stream | None, data: bytes) -> None:
         unanswered = deque() if requests is None else requests.unanswered
-        if unanswered and unanswered[0].name == "PSYNC":
+        if unanswered and unanswered[0].name in ("PSYNC", "RDBCHANNEL"):
             data = data.lstrip(b"\n")  # keep-alives, while the snapshot is prepared
         stream.values.receive(data)
         for reply in stream.values.replies():

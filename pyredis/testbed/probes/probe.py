@@ -48,7 +48,8 @@ class Probe(asyncio.Protocol):
         self._filters: list[tuple[Driver, FaultyLinks]] = []
         for user in program.node.link_users:
             self._filter(program.server.driver_of(user))
-            if isinstance(user, StateMachineComponent):
+            # A cluster's migrations share the list of its service.
+            if isinstance(user, StateMachineComponent) and self._on_decision not in user.observers:
                 user.observers.append(self._on_decision)
         link = self._connect()
         self._state = self._narrator.state(program.node, self, self._names)

@@ -18,7 +18,7 @@ from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action, parse_actions
 from pyredis.lab.scenario.actions.base import DOWN, PAUSED, UP, NodeAction, ServerAction
 from pyredis.lab.scenario.actions.network import Cut, Heal, NetworkAction, RouteAction, RouteChange
-from pyredis.lab.scenario.actions.operator import Switch
+from pyredis.lab.scenario.actions.operator import Move, Switch
 from pyredis.lab.scenario.actions.process import Restart, Resume, Start, Stop
 from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.groups import running_primary
@@ -96,6 +96,7 @@ class Actions:
     def _scope(self, source: str) -> Scope:
         layout = self._group.layout
         scope = Scope(source)
+        scope.is_cluster = self._group.kind == "cluster"
         scope.nodes = [node.name for node in layout.servers]
         scope.sentinels = [node.name for node in layout.sentinels]
         scope.loads = [Load(name, ()) for name in layout.clients]
@@ -217,6 +218,8 @@ class Actions:
             case Switch(name=name):
                 self._await(lambda: self._is_promoted(name), SWITCH_S, f"{name} is a primary")
                 return f"{name} is {'a' if group.kind == 'cluster' else 'the'} primary now"
+            case Move(name=name):
+                return f"The move has begun. To follow it: pyredis up logs {name} -f"
             case Cut():
                 return "The connections are reset"
             case RouteAction() | Heal():

@@ -9,7 +9,7 @@ the shrinker, the story and ``pyredis up`` need, so none of these has a list of 
     disk.py       full, slow and erased disks, and damaged files
     host.py       clocks, addresses and name resolution
     network.py    partitions, delays and connection resets
-    operator.py   commands and planned failovers
+    operator.py   commands, planned failovers and atomic moves of slots
     cluster.py    resharding, and changes of a cluster's members
 
 An action is only a value. Two executors carry it out: ``lab/run/actions.py`` in the simulator, and

@@ -82,17 +82,17 @@ class Reshard(NodeOperation):
 
     @classmethod
     def _parse_arguments(cls, scope: Scope, words: Words) -> Self:
-        slots = _parse_slots(scope, words)
+        slots = parse_slots(scope, words)
         words.require("to")
         return cls(scope.node(words.next("a node")), slots)
 
     def _show_arguments(self) -> str:
-        return f"{_show_slots(self.slots)} to {self.node}"
+        return f"{show_slots(self.slots)} to {self.node}"
 
 
 @dataclass(frozen=True)
 class Abort(Operation):
-    """Cancels the migration of slots, if no key has moved yet."""
+    """Cancels an atomic move of slots, or one by keys in which no key has moved yet."""
 
     spec = Spec("abort SLOTS", runs_on=SCENARIOS_ONLY, undone_by=(), disturbs=True)
 
@@ -100,10 +100,10 @@ class Abort(Operation):
 
     @classmethod
     def _parse_arguments(cls, scope: Scope, words: Words) -> Self:
-        return cls(_parse_slots(scope, words))
+        return cls(parse_slots(scope, words))
 
     def _show_arguments(self) -> str:
-        return _show_slots(self.slots)
+        return show_slots(self.slots)
 
 
 class Fix(Operation):
@@ -161,7 +161,7 @@ class Repair(Operation):
 ClusterAction = Reshard | Abort | Fix | AddNode | AddReplica | DeleteNode | Repair
 
 
-def _parse_slots(scope: Scope, words: Words) -> range:
+def parse_slots(scope: Scope, words: Words) -> range:
     """Parse one slot, or a range such as ``0-99``, which includes both ends."""
     first, _, last = words.next("a slot range such as 0-99").partition("-")
     slots = range(scope.slot(first), scope.slot(last or first) + 1)
@@ -170,5 +170,6 @@ def _parse_slots(scope: Scope, words: Words) -> range:
     return slots
 
 
-def _show_slots(slots: range) -> str:
+def show_slots(slots: range) -> str:
+    """Format a range of slots as ``0-99``."""
     return f"{slots[0]}-{slots[-1]}"

@@ -1,4 +1,4 @@
-"""The actions by which a scenario plays an operator or a client: commands and failovers."""
+"""The actions by which a scenario plays an operator or a client: commands, failovers, moves."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from pyredis.lab.scenario.actions.base import (
     Spec,
     simulator_only,
 )
+from pyredis.lab.scenario.actions.cluster import parse_slots, show_slots
 from pyredis.lab.scenario.actions.targets import (
     parse_target,
 )
@@ -75,6 +76,28 @@ class Switch(NodeAction):
         return cls(scope.node(words.next("a replica")))
 
 
+@dataclass(frozen=True)
+class Move(NodeAction):
+    """Begins to move slots of a cluster atomically to the shard of a node."""
+
+    spec = Spec("move SLOTS to NODE", runs_on=EVERYWHERE, undone_by=(), disturbs=True)
+
+    slots: range
+
+    @classmethod
+    def is_available(cls, scope: Scope) -> bool:
+        return scope.is_cluster
+
+    @classmethod
+    def parse(cls, scope: Scope, words: Words) -> Self:
+        slots = parse_slots(scope, words)
+        words.require("to")
+        return cls(parse_target(scope, words, scope.node), slots)
+
+    def __str__(self) -> str:
+        return f"move {show_slots(self.slots)} to {self.node}"
+
+
 class TimeOut(NodeAction):
     """Makes the election timer of a member of a Raft group expire."""
 
@@ -123,4 +146,4 @@ class ResumeActor(ActorAction):
     spec = Spec("resume ACTOR", runs_on=SCENARIOS_ONLY, undone_by=(), disturbs=True)
 
 
-OperatorAction = Switch | TimeOut | Command | PauseActor | ResumeActor
+OperatorAction = Switch | Move | TimeOut | Command | PauseActor | ResumeActor
