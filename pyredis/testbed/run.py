@@ -90,6 +90,11 @@ def check_possible(scenario: Scenario) -> None:
         raise SimulationOnlyError(
             "the hosts of real processes have neither names nor IPv6 addresses"
         )
+    for trigger in scenario.triggers:
+        raise SimulationOnlyError(
+            f"line {trigger.line}: 'when' is not supported on real processes: "
+            "a state may be over before it is seen"
+        )
     for step in scenario.steps:
         spec = step.action.spec
         if not spec.runs_on.real_runs:

@@ -28,6 +28,7 @@ CHECKS = {
     "updates": "replaced",
     "no-shutdown-failover": "expectation",
     "pause": "lost-write",
+    "handoff-pause": "lost-write",
     "open-slots": "moved-write",
     "diverged-copy": "expectation",
 }

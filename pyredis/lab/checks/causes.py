@@ -140,11 +140,20 @@ class LossAnalysis:
         if deletion is not None and (not lacking or deletion.time_us <= lacking[0].start.time_us):
             return self._judge_move() if self._model.moves_keys else self._judge_deletion(holder)
         if lacking and lacking[0].start.kind is StartKind.RESTART:
-            return self._find_wrong_reelection(lacking) or self._judge_restart(lacking[0])
+            verdict = self._find_wrong_reelection(lacking) or self._judge_restart(lacking[0])
+            return self._blame_import(holder, verdict)
         for period in lacking:
             if period.start.is_failover:
-                return self._judge_promotion(period)
+                return self._blame_import(holder, self._judge_promotion(period))
         return None
+
+    def _blame_import(self, holder: PrimaryPeriod, verdict: Verdict) -> Verdict:
+        """Return the verdict for a write that ``holder`` has not passed on, given the usual one."""
+        is_imported = self._write.is_in(holder.writes.imported)
+        if not is_imported or verdict.cause not in (Cause.NOT_REPLICATED, Cause.NOT_PERSISTED):
+            return verdict
+        why = f"{holder.node} had imported them atomically; {verdict.why}"
+        return Verdict(Cause.UNREPLICATED_IMPORT, why)
 
     def _find_wrong_reelection(self, lacking: list[PrimaryPeriod]) -> Verdict | None:
         """Return the violation if a failover should not have chosen a restarted primary again."""
@@ -379,7 +388,9 @@ class LossAnalysis:
         holder = fate.period
         followed = holder.demotion.followed
         if followed is not None and followed.shard != holder.shard:
-            return holder.demotion.migration_verdicts.get(self._client.name) or Verdict.violation(
+            verdict = holder.demotion.migration_verdicts.get(self._client.name)
+            verdict = verdict or holder.demotion.handoff_verdicts.get(self._write)
+            return verdict or Verdict.violation(
                 f"{holder.node} discarded them to follow {followed.node} of another shard"
             )
         copy = self._copies.of[holder.node]

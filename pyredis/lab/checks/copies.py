@@ -135,9 +135,11 @@ class Copies:
         # If a batch changes both the data and the role, the data count as changed in the old role.
         # But a cluster node deletes the keys of slots that have moved away as the new primary.
         may_delete_moved_keys = is_promoted and self._model.moves_keys
+        if may_delete_moved_keys:
+            copy.memory.reveal()  # It must not delete an import of which it has the only copy.
         deleted_after_promotion = []
         for client in copy.memory.changed(self._clients.values()):
-            if may_delete_moved_keys and client.ledger.key not in node.engine.ks.dbs[0].data:
+            if may_delete_moved_keys and not _shows(node, client):
                 deleted_after_promotion.append(client)
             else:
                 self._record_change(copy, client, status)
@@ -183,6 +185,8 @@ class Copies:
         demotion = copy.own_period.demotion
         for name, client in self._clients.items():
             demotion.migration_verdicts[name] = self._model.migration_verdict(client)
+            held = [WriteId(name, number) for number in numbers(copy.memory.held[name])]
+            demotion.handoff_verdicts |= self._handoff_verdicts(copy, client, held)
 
     def _record_source(self, replica: DataCopy, replid: str) -> None:
         """Record from which period a replica's data come, if its replication ID tells."""
@@ -259,7 +263,9 @@ class Copies:
         change = copy.memory.read(client)
         if copy.is_primary:
             self._record_primary_change(copy, client, change)
-        elif change.dropped and self._deleting_command(copy, client) is None:
+        elif change.dropped & ~copy.memory.hidden[client.name] == 0:
+            return  # A replica hides a slot when it learns of a claim, even before its primary.
+        elif self._deleting_command(copy, client) is None:
             if _is_in_full_sync(copy, status):
                 copy.on_flush(client.name, change.dropped)
             else:
@@ -273,6 +279,7 @@ class Copies:
         add(period.writes.ever_held, client.name, change.gained)
 
         gained = [WriteId(client.name, number) for number in numbers(change.gained)]
+        add(period.writes.imported, client.name, change.revealed)
         has_executed = any(write not in self.owners for write in gained)
         for write in gained:
             self.owners.setdefault(write, []).append(period)
@@ -290,8 +297,43 @@ class Copies:
         else:
             justification = Verdict(Cause.ORDERED, str(command))
         add(period.writes.ever_deleted, client.name, dropped)
+        by_handoff = {} if justification else self._handoff_verdicts(primary, client, writes)
         for write in writes:
-            period.writes.deletions[write] = Deletion(self._world.now_us, justification)
+            verdict = justification or by_handoff.get(write)
+            period.writes.deletions[write] = Deletion(self._world.now_us, verdict)
+
+    def _handoff_verdicts(
+        self, primary: DataCopy, client: SimClient, writes: list[WriteId]
+    ) -> dict[WriteId, Verdict]:
+        """Return those of the writes that the handoff of an atomic move lets a primary discard."""
+        loss = self._model.handoff_loss(client, primary.node, primary.own_period.shard)
+        if loss is None:
+            return {}
+        arrived_us = primary.memory.arrived_us[client.name]
+        verdicts = {}
+        for write in writes:
+            owners = self.owners[write]
+            is_imported = len(owners) > 1 and owners[-1].shard == primary.own_period.shard
+            if loss.verdict.cause is Cause.OVERRULED_CLAIM and is_imported:
+                self._undo_import(write, loss.verdict)
+            elif arrived_us[write.number] >= loss.since_us:
+                verdicts[write] = loss.verdict
+        return verdicts
+
+    def _undo_import(self, write: WriteId, verdict: Verdict) -> None:
+        """Make the source's shard answer for a write again, since the target's claim has lost.
+
+        The source may have trimmed the write. ``verdict`` justifies that only if none of its
+        replicas ever had it.
+        """
+        owners = self.owners[write]
+        owners.pop()
+        source = owners[-1]
+        holders = (self.of[name].node for name in self.ever_on(*write) if name != source.node)
+        was_replicated = any(self._model.shard(node) == source.shard for node in holders)
+        deletion = source.writes.deletions.get(write)
+        if deletion is not None and deletion.justification is None and not was_replicated:
+            source.writes.deletions[write] = Deletion(deletion.time_us, verdict)
 
     def _has_owner_outside(self, shard: str, write: WriteId) -> bool:
         return any(owner.shard != shard for owner in self.owners.get(write, ()))
@@ -361,6 +403,12 @@ class Copies:
             if command.empties_database or command.may_delete(client.ledger.key):
                 return command
         return None
+
+
+def _shows(node: SimDataNode, client: SimClient) -> bool:
+    """Return whether a server has a client's ledger, and does not hide it."""
+    ks = node.engine.ks
+    return client.ledger.key in ks.dbs[0].data and not ks.in_hidden_slot(client.ledger.key)
 
 
 def _is_in_full_sync(replica: DataCopy, status: ReplicationStatus) -> bool:

@@ -26,20 +26,31 @@ class Change(NamedTuple):
 
     gained: int
     dropped: int
+    revealed: int = 0  # those of the gained writes that it had been hiding
 
 
 class WritesInMemory:
-    """The writes in a server's memory. While it is down or loading, they are those of its exit."""
+    """The writes in a server's memory. While it is down or loading, they are those of its exit.
+
+    A ledger in a hidden slot does not count. So the target of an atomic move gains all writes when
+    it claims the slot, and the source drops them when it learns of the claim.
+    """
 
     def __init__(self, node: SimDataNode) -> None:
         self.held: Writes = {}
+        self.hidden: Writes = {}  # those in hidden slots
         self.arrived_us: dict[str, dict[int, int]] = {}  # by client and number; never removed
         self._node = node
         self._ledgers: dict[bytes, object] = {}  # by key: the values that ``held`` was read from
+        self._hidden_slots: int | None = 0  # at that time; None if all ledgers are to be read again
 
     def changed(self, clients: Iterable[SimClient]) -> list[SimClient]:
         """Return the clients whose ledgers have changed since their last ``read``."""
-        data = self._node.engine.ks.dbs[0].data
+        ks = self._node.engine.ks
+        if ks.hidden_slots != self._hidden_slots:
+            self._hidden_slots = ks.hidden_slots
+            return list(clients)
+        data = ks.dbs[0].data
         return [
             each
             for each in clients
@@ -56,13 +67,27 @@ class WritesInMemory:
         attempted = (1 << client.ledger.attempted) - 1
         before = self.held.get(client.name, 0)
         after = from_ledger(ledger) & attempted
+        hidden_before = self.hidden.get(client.name, 0)
+        self.hidden[client.name] = 0
+        if self._node.engine.ks.in_hidden_slot(client.ledger.key):
+            self.hidden[client.name], after = after, 0
         self.held[client.name] = after
 
-        change = Change(gained=after & ~before, dropped=before & ~after)
+        gained = after & ~before
+        change = Change(gained, dropped=before & ~after, revealed=gained & hidden_before)
         arrived_us = self.arrived_us.setdefault(client.name, {})
         for number in numbers(change.gained):
             arrived_us[number] = self._node.world.now_us
         return change
+
+    def reveal(self) -> None:
+        """Count the hidden writes as held, so that the next reading reports their loss."""
+        for client, writes in self.hidden.items():
+            if writes:
+                add(self.held, client, writes)
+                self._hidden_slots = None
+                for number in numbers(writes):
+                    self.arrived_us[client].setdefault(number, self._node.world.now_us)
 
 
 class WritesInFiles:

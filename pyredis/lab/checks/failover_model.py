@@ -72,6 +72,13 @@ class Suspect(NamedTuple):
     since_us: int  # an earlier fault of that primary does not explain the failover
 
 
+class HandoffLoss(NamedTuple):
+    """The writes that a primary may discard because of the handoff of an atomic move."""
+
+    since_us: int  # It has got them at this time or later.
+    verdict: Verdict
+
+
 class ElectionRecord(NamedTuple):
     """How a server was chosen as the primary."""
 
@@ -168,6 +175,12 @@ class FailoverModel:
         ``primary`` has just deleted or replaced the ledger. ``is_sent`` says whether another shard
         has received all writes that were removed.
         """
+        return None
+
+    def handoff_loss(
+        self, client: SimClient, primary: SimDataNode, shard: str
+    ) -> HandoffLoss | None:
+        """Return which writes of a client a primary of ``shard`` may discard now, or None."""
         return None
 
     def on_new_primary(self, node: SimDataNode, old: SimDataNode | None) -> None:

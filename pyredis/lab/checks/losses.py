@@ -41,6 +41,13 @@ class Cause(enum.StrEnum):
     or had to choose between two histories."""
     INTERRUPTED_MOVE = "interrupted-move"
     """A failover or a restart during the move of a slot separated the slot from its keys."""
+    LATE_CLAIM = "late-claim"
+    """The source of an atomic move accepted the write after its pause, and then the claim came."""
+    OVERRULED_CLAIM = "overruled-claim"
+    """The target of an atomic move had the only copy, and its claim lost to a greater epoch."""
+    UNREPLICATED_IMPORT = "unreplicated-import"
+    """The target of an atomic move failed before it had passed the keys on to a replica or a disk.
+    The source had deleted them."""
 
 
 LossKind = Cause | Literal["violation", "unknown"]

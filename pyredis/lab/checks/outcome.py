@@ -55,6 +55,7 @@ class Outcome:
     checks_made: dict[Check, int] = field(default_factory=dict)  # how often each was made
     lost: list[LostWrites] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
+    states_hit: list[str] = field(default_factory=list)  # by ``when``, as "import takeover"
     refusals: list[str] = field(default_factory=list)  # the remarks about refused commands
     history: History = field(default_factory=History, compare=False)
 

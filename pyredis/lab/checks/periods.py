@@ -90,6 +90,8 @@ class PeriodWrites:
     """The writes that it inherited, executed or imported, even if it deleted them later."""
     ever_deleted: Writes = field(default_factory=dict)
     """The writes that it deleted, even if they came back. Its replicas may delete these, too."""
+    imported: Writes = field(default_factory=dict)
+    """The writes that an atomic move has brought."""
     deletions: dict[WriteId, Deletion] = field(default_factory=dict)
     """The deleted writes that have not come back."""
     overwrites: dict[WriteId, Overwrite] = field(default_factory=dict)
@@ -102,6 +104,8 @@ class Demotion:
 
     migration_verdicts: dict[str, Verdict | None] = field(default_factory=dict)
     """By client: why its slot may have been separated from its keys at that moment."""
+    handoff_verdicts: dict[WriteId, Verdict] = field(default_factory=dict)
+    """The writes that it may discard, because an atomic move has taken its last slot."""
     followed: PrimaryPeriod | None = None
     """The first other period whose data the server then had."""
 

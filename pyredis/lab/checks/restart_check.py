@@ -61,8 +61,11 @@ class RestartCheck:
             or (aof.state == ON and not aof.rewriting)
             or node.saved_all
         )
+        hidden = self._copies.of[node.name].memory.hidden  # A start may trim these.
         self._exits[node.name] = _Exit(
-            ledgers=ledgers(node.engine),
+            ledgers={
+                name: bits for name, bits in ledgers(node.engine).items() if not hidden.get(name)
+            },
             foreign_ledgers=self._foreign_ledgers(node),
             disk=node.disk,
             has_current_files=has_current_files,

@@ -39,7 +39,8 @@ class ReplicaLagCheck:
         for replica in servers:
             if replica.is_primary or not replica.is_ready or replica.period is not primary.period:
                 continue
-            behind = primary.memory.held[client.name] & ~replica.memory.held[client.name]
+            received = replica.memory.held[client.name] | replica.memory.hidden[client.name]
+            behind = primary.memory.held[client.name] & ~received
             if not behind:
                 continue
             oldest = next(numbers(behind))

@@ -15,6 +15,8 @@
     agreement      Two primaries that reach each other have different config epochs in 2 T + 2 s.
     moved-write    A replica that takes over during a migration redirects clients to the keys that
                    have left (with ``open-slots``).
+    handoff        The target of an atomic move claims exactly the keys that the source had.
+    trimmed        After an atomic move, whether it completes or not, only the owner keeps keys.
 
 T is ``cluster-node-timeout``. This module follows the roles of the nodes, checks ``choice``, and
 passes each event on to the other checks, whose modules derive their limits. ``liveness.py`` checks
@@ -41,6 +43,7 @@ from pyredis.lab.cluster.false_alarm_check import FalseAlarmCheck
 from pyredis.lab.cluster.fencing_checks import MinorityCheck, ReplacedCheck
 from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
 from pyredis.lab.cluster.moved_write_check import check_moved_writes
+from pyredis.lab.cluster.moves.checks import MoveChecks
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.vocabulary import CLUSTER_CHECKS
@@ -86,10 +89,11 @@ class ClusterChecks:
         self._false_alarms = FalseAlarmCheck(run)
         self._failover_time = FailoverTimeCheck(run, self.liveness)
         self._collisions = CollisionCheck(run)
+        self._moves = MoveChecks(run)
 
         for node in run.nodes.values():
             node.on_change = self._on_change
-            node.on_decision = self._note_freshness
+            node.on_decision = self._during_decision
         for client in run.clients.values():
             client.on_served = self._on_served
         simulation.for_each_step(self._expect_step)
@@ -116,6 +120,8 @@ class ClusterChecks:
         self._minority.update()
         self._collisions.check()
         self.liveness.check()
+        if self.liveness.is_settled():
+            self._moves.check_trimmed()
 
     def _on_served(self, client: SimClient, reply: ReplyPosition) -> None:
         node = self._run.nodes[reply.node]
@@ -124,11 +130,12 @@ class ClusterChecks:
 
     # Decisions of the nodes
 
-    def _note_freshness(self, node: SimClusterNode, decision: Decision) -> None:
-        """Judge a candidate's data at the moment when it requests votes.
+    def _during_decision(self, node: SimClusterNode, decision: Decision) -> None:
+        """Look at a node's data at the moment when it requests votes, or hands slots over.
 
-        By the end of the batch, a promotion, a shutdown or a crash may have erased their age.
+        By the end of the batch, a promotion, a shutdown or a crash may have changed them.
         """
+        self._moves.on_decision(node, decision)
         if isinstance(decision, events.ElectionStarted):
             self._records[node.name].had_fresh_data = is_fresh(node)
 

@@ -10,6 +10,7 @@ from pyredis.lab.cluster import bootstrap, operator
 from pyredis.lab.cluster.checks import ClusterChecks
 from pyredis.lab.cluster.client import ClusterConnection
 from pyredis.lab.cluster.failover_model.model import ClusterFailoverModel
+from pyredis.lab.cluster.moves.triggers import Triggers
 from pyredis.lab.cluster.narrator import ClusterNarrator
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.cluster.safeguards import SAFEGUARDS
@@ -41,6 +42,7 @@ class SimClusterKind(DeploymentKind):
     def attach_checks(self, run: Simulation) -> ClusterChecks:
         """Start checking the cluster invariants in a run."""
         assert isinstance(run.checkers, Checkers)
+        Triggers(run)
         return ClusterChecks(run, run.checkers.loss_checker.copies)
 
     def failover_model(self, run: Simulation) -> ClusterFailoverModel:

@@ -16,7 +16,7 @@ from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
 from pyredis.protocol.hash_slots import slot_of
-from pyredis.protocol.nodes import BUS_PORT_OFFSET
+from pyredis.protocol.nodes import BUS_PORT_OFFSET, SLOTS
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Decision
@@ -35,11 +35,15 @@ class SimClusterNode(SimDataNode):
     on_change: Callable[[SimClusterNode], None] | None = None  # after a decision or view change
     on_decision: Callable[[SimClusterNode, Decision], None] | None = None  # within its batch
     on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
+    after_batch: Callable[[], None] | None = None  # before the output of that batch leaves
     is_watched = False  # ``on_change`` is called after every batch
     vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
+    set_slots = 0  # the slots that an operator has ever named to it in CLUSTER SETSLOT
+    starts_us: tuple[int, ...] = ()  # when each of its processes began
 
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
+        self.starts_us += (self.world.now_us,)
         return ClusterProgram(self)
 
     def record_decision(self, decision: Decision) -> None:
@@ -51,9 +55,12 @@ class SimClusterNode(SimDataNode):
     def discards_at_start(self, key: bytes) -> bool:
         """Return whether this primary has neither the key's slot nor a mark that it imports it.
 
-        As in Redis, that mark is not synced at once, so a power cut can lose it.
+        As in Redis, that mark is not synced at once, so a power cut can lose it. The copy that an
+        atomic move leaves is discarded in any case.
         """
         cluster, slot = self.cluster, slot_of(key)
+        if self.engine.ks.in_hidden_slot(key):
+            return True
         if cluster.myself.is_replica or "keep-keys" in cluster.settings.ha_extensions:
             return False
         is_foreign = cluster.table.owners[slot] not in (None, cluster.myself)
@@ -87,8 +94,15 @@ class ClusterProgram(DataProgram):
         super().__init__(node)
         service = self.parts.service
         service.observers.append(node.record_decision)
+        if node.after_batch is not None:
+            self.end_batch = self._end_observed_batch
         self._bus = next(links for user, links in self._links if user is service)
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
+
+    def _end_observed_batch(self) -> None:
+        self.engine.end_batch()
+        assert self._host_node.after_batch is not None
+        self._host_node.after_batch()
 
     def make_kind(self) -> ClusterKind:
         """Return the builder of a cluster node that does its I/O through this simulated process."""
@@ -123,6 +137,9 @@ class ClusterProgram(DataProgram):
         """Run an operator's command on this host, after calling the ``on_command`` hook."""
         if (on_command := self._host_node.on_command) is not None:
             on_command(self._host_node, argv)
+        match [word.upper() for word in argv[:3]]:
+            case [b"CLUSTER", b"SETSLOT", slot] if slot.isdigit():
+                self._host_node.set_slots |= 1 << (int(slot) % SLOTS)
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:

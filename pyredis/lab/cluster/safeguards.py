@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions.open_slots import OpenSlots
+from pyredis.cluster.migration.source import Source
 from pyredis.cluster.model.actions import PauseWrites
 from pyredis.cluster.model.events import ClaimReason, Ineligibility, Refusal, VoteRefused
 from pyredis.cluster.model.nodes import KnownNode
@@ -116,6 +117,10 @@ def always_fail_over(successor: ShutdownFailover) -> bool:
 def no_write_pause(duration_ms: int) -> PauseWrites:
     """Return a pause of 0 ms, so that the primary accepts writes during a manual failover."""
     return PauseWrites(0)
+
+
+def no_handoff_pause(source: Source) -> None:
+    """Pause no writes, so that the source of an atomic move accepts them after STREAM-EOF."""
 
 
 def inherit_no_open_slots(open_slots: OpenSlots, primary: KnownNode) -> None:
@@ -235,6 +240,13 @@ SAFEGUARDS: Final = (
         place=manual_failover,
         function="PauseWrites",
         unprotected=no_write_pause,
+    ),
+    Safeguard(
+        "handoff-pause",
+        "The source of an atomic move pauses writes at its end; otherwise the last ones are lost.",
+        place=Source,
+        function="_pause_writes",
+        unprotected=no_handoff_pause,
     ),
     Safeguard(
         "open-slots",

@@ -93,6 +93,8 @@ class Shrinker:
         outcome = run(self.scenario)
         if outcome.succeeded:
             raise ValueError("the run succeeds, so there is nothing to shrink")
+        if scenario.triggers:
+            self.scenario = outcome.scenario  # It has their steps instead.
         self.violation = outcome.violations[0]
         self._wanted = signature(self.violation, self.scenario)
         self._keeps_cause = (

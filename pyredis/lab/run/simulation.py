@@ -49,7 +49,7 @@ from pyredis.lab.scenario.groups import resolve_primaries
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.network_settings import configure_network
 from pyredis.lab.scenario.parser import parse_scenario
-from pyredis.lab.scenario.render import render, show_expectation, with_steps
+from pyredis.lab.scenario.render import render, show_expectation, show_trigger, with_steps
 from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.scenario.vocabulary import CLIENT_COUNTERS, Check
 from pyredis.lab.world.network import NetworkSettings, SimNetwork
@@ -226,6 +226,17 @@ class Simulation:
             callback(step)
         self._schedule_step(step.time_us, self._run_step, step)
 
+    def on_state(self, node: str, operation: str, state: str) -> None:
+        """Replace the ``when`` statements that wait for a state of a node's task by their steps."""
+        now_us = self.world.now_us
+        for trigger in self.scenario.triggers:
+            is_in_time = trigger.start_us <= now_us <= trigger.end_us
+            if is_in_time and (trigger.node, trigger.state) == (node, state):
+                others = tuple(each for each in self.scenario.triggers if each is not trigger)
+                self.scenario = replace(self.scenario, triggers=others)
+                self.outcome.states_hit.append(f"{operation} {state}")
+                self.add_step(Step(now_us + max(1, trigger.delay_us), trigger.action, trigger.line))
+
     def for_each_step(self, callback: Callable[[Step], None]) -> None:
         """Call ``callback`` with each step of the scenario, and later with each that is added."""
         self._step_callbacks.append(callback)
@@ -262,6 +273,8 @@ class Simulation:
         """
         outcome = self.outcome
         checkers = self.checkers
+        outcome.remarks += (f"not reached: {show_trigger(each)}" for each in self.scenario.triggers)
+        outcome.scenario = replace(self.scenario, triggers=())
         late = sum(step.time_us > self.world.now_us for step in self.scenario.steps)
         if late:
             outcome.remarks.append(f"steps not reached: {late}")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from pyredis.lab.clients.load import Load
+from pyredis.lab.clients.load import NEVER_US, Load
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import Condition, Count, Down
@@ -16,7 +16,15 @@ from pyredis.lab.scenario.network_settings import NetworkSetting
 from pyredis.lab.scenario.scope import NodeDirective, ScenarioError
 from pyredis.lab.scenario.vocabulary import Deployment
 
-__all__ = ["Expectation", "NodeDirective", "RandomFaults", "Scenario", "ScenarioError", "Step"]
+__all__ = [
+    "Expectation",
+    "NodeDirective",
+    "RandomFaults",
+    "Scenario",
+    "ScenarioError",
+    "Step",
+    "Trigger",
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +34,19 @@ class Step:
     time_us: int
     action: Action
     line: int = 0  # in the scenario's file; 0 for a random fault
+
+
+@dataclass(frozen=True, slots=True)
+class Trigger:
+    """A ``when`` statement: an action that follows the first entry into a state of a move."""
+
+    node: str
+    state: str  # as CLUSTER MIGRATION STATUS shows it
+    action: Action
+    start_us: int = 0  # of the time in which an entry counts
+    end_us: int = NEVER_US
+    delay_us: int = 0  # from the entry to the action
+    line: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +97,7 @@ class Scenario:
     # The machine of each node that a ``host`` statement names. Only the page needs it, since the
     # parser has already replaced each machine by its nodes.
     machines: dict[str, str] = field(default_factory=dict, compare=False)
+    triggers: tuple[Trigger, ...] = ()  # A simulation turns each into a step, or drops it.
 
     @property
     def kind(self) -> Deployment:

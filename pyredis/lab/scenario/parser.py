@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Final
 
+from pyredis.cluster.migration.task import State
 from pyredis.lab.clients.load import NEVER_US, Load
 from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor
@@ -23,6 +24,7 @@ from pyredis.lab.scenario.model import (
     RandomFaults,
     Scenario,
     Step,
+    Trigger,
 )
 from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting
 from pyredis.lab.scenario.scope import Scope
@@ -60,6 +62,7 @@ class _Parser(Scope):
         self.shards: list[tuple[str, ...]] = []
         self.network: list[NetworkSetting] = []
         self.steps: list[Step] = []
+        self.triggers: list[Trigger] = []
         self.faults: list[RandomFaults] = []
         self.expectations: list[Expectation] = []
         self.end_us: int | None = None
@@ -81,6 +84,7 @@ class _Parser(Scope):
             "load": self._load,
             "at": self._at,
             "every": self._every,
+            "when": self._when,
             "faults": self._faults,
             "expect": self._expect,
             "eventually": self._eventually,
@@ -137,6 +141,7 @@ class _Parser(Scope):
             shards=tuple(self.shards),
             view=tuple(self.view),
             is_raft=self.is_raft,
+            triggers=tuple(self.triggers),
         )
 
     def _last_activity_us(self) -> int:
@@ -306,6 +311,23 @@ class _Parser(Scope):
             self.fail(f"at most {_STEPS_MAX} times in all", str(len(self.steps) + len(times)))
         actions = parse_actions(self, words)
         self.steps += (Step(time_us, each, self.line) for time_us in times for each in actions)
+
+    def _when(self, words: Words) -> None:
+        """Parse ``when NODE enters STATE [from TIME] [until TIME] [after TIME] ACTION``."""
+        if not self.is_cluster:
+            self.fail("a cluster for 'when'")
+        node = self.node(words.next("a node"))
+        words.require("enters")
+        state = words.next("a state of an atomic move")
+        states = [each.value for each in State]
+        if state not in states:
+            self.fail("one of " + ", ".join(states), state)
+        start_us = words.time() if words.accept("from") else 0
+        end_us = words.until(start_us) if words.peek() == "until" else NEVER_US
+        delay_us = words.time() if words.accept("after") else 0
+        for action in parse_actions(self, words):
+            trigger = Trigger(node, state, action, start_us, end_us, delay_us, self.line)
+            self.triggers.append(trigger)
 
     def _faults(self, words: Words) -> None:
         """Parse ``faults random every RANGE [from T] until T [for RANGE] [on HOSTS]: KINDS``."""

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pyredis.lab.clients.load import NEVER_US, TIMEOUT_US, Load
 from pyredis.lab.scenario.actions.targets import show_set
-from pyredis.lab.scenario.model import Expectation, Scenario, Step
+from pyredis.lab.scenario.model import Expectation, Scenario, Step, Trigger
 from pyredis.lab.scenario.tokenizer import quote, show_time
 from pyredis.lab.world.world import US_PER_S
 
@@ -30,6 +30,7 @@ def render(scenario: Scenario) -> str:
     lines += (f"network {each}" for each in scenario.network)
     lines += map(_show_load, scenario.loads)
     lines += (f"at {show_time(step.time_us)} {step.action}" for step in scenario.steps)
+    lines += map(show_trigger, scenario.triggers)
     for block in scenario.faults:
         low, high = map(show_time, block.every_us)
         shortest, longest = map(show_time, block.duration_us)
@@ -43,6 +44,18 @@ def render(scenario: Scenario) -> str:
     if scenario.view:
         lines.append(" ".join(("view", *scenario.view)))
     return "\n".join(lines) + "\n"
+
+
+def show_trigger(trigger: Trigger) -> str:
+    """Format a ``when`` statement."""
+    words = [f"when {trigger.node} enters {trigger.state}"]
+    if trigger.start_us:
+        words.append(f"from {show_time(trigger.start_us)}")
+    if trigger.end_us < NEVER_US:
+        words.append(f"until {show_time(trigger.end_us)}")
+    if trigger.delay_us:
+        words.append(f"after {show_time(trigger.delay_us)}")
+    return " ".join([*words, str(trigger.action)])
 
 
 def show_expectation(each: Expectation) -> str:

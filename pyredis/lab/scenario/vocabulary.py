@@ -49,6 +49,8 @@ ClusterCheck = Literal[
     "choice",
     "failover-time",
     "moved-write",
+    "handoff",
+    "trimmed",
     "one-owner",
     "served",
     "agreement",

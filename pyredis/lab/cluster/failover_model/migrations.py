@@ -10,6 +10,9 @@ until the slot has settled, the slot may be separated from its keys (``Cause.INT
 The same holds after an operator has assigned the slot to a node without its keys. Without
 ``keep-keys``, a late claim of the source can also make the target delete the keys. And a target
 that does not know yet that it has been replaced loses the keys like any other write.
+
+All this concerns moves by keys. An atomic move separates nothing, and ``moves/handoffs.py`` has
+what it may lose.
 """
 
 from __future__ import annotations
@@ -20,11 +23,12 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import events, slots
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.cluster.moves.handoffs import SlotHandoffs
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.failover_model import OperatorCommand
+    from pyredis.lab.checks.failover_model import HandoffLoss, OperatorCommand
     from pyredis.lab.cluster.process import SimClusterNode
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.world.world import World
@@ -40,6 +44,7 @@ class ClientSlot:
         self._slot = slots.slot_of(key)
         self._nodes = nodes
         self._world = world
+        self._handoffs = SlotHandoffs(self._slot, nodes)
         self.separation: Verdict | None = None  # why the slot may now be separated from its keys
         self._was_ever_separated = False
         self._open_at_exit: set[str] = set()  # the nodes whose process ended with the slot open
@@ -77,12 +82,16 @@ class ClientSlot:
             return self._judge_target(primary)
         return self.separation or self._judge_successor(primary)
 
+    def handoff_loss(self, primary: SimClusterNode, shard: str) -> HandoffLoss | None:
+        """Return which writes a primary may discard, if it has lost the slot after a handoff."""
+        return None if self._is_owned_by(primary) else self._handoffs.loss_of(primary, shard)
+
     def _judge_successor(self, node: SimClusterNode) -> Verdict | None:
         """Return a verdict if a node has just been promoted with keys of another shard's slot.
 
         With ``open-slots`` it deletes them at once, before ``on_new_primary`` can see them.
         """
-        if "open-slots" not in node.engine.config.ha_extensions:
+        if "open-slots" not in node.engine.config.ha_extensions or self._moves_only_atomically():
             return None
         has_left = any(_shard(each) != _shard(node) for each in self._involved())
         if has_left and self._promoted_us.get(node.name) == self._world.now_us:
@@ -118,12 +127,18 @@ class ClientSlot:
         """Begin a separation if a promotion, or a restart (``old is new``), interrupts a move."""
         involved = self._involved(just_replaced=old)
         is_interrupted = self._is_moving(involved) and (new in involved or old in involved)
+        is_interrupted = is_interrupted and not self._moves_only_atomically()
         if is_interrupted or new.name in self._open_at_exit:
             how = "was restarted" if old is new else "was promoted"
             self._begin_separation(self._interruption(new, how))
         self._open_at_exit.discard(new.name)
         if old is not new:
             self._promoted_us[new.name] = self._world.now_us
+
+    def _moves_only_atomically(self) -> bool:
+        if not self._handoffs.was_attempted():
+            return False
+        return not any(slots.contains(each.set_slots, self._slot) for each in self._nodes.values())
 
     def _interruption(self, node: SimClusterNode, how: str) -> Verdict:
         now = seconds(self._world.now_us)
@@ -132,6 +147,8 @@ class ClientSlot:
 
     def on_command(self, command: OperatorCommand) -> None:
         """Begin a separation if an operator has assigned the slot without moving its keys."""
+        if command.begins_with("CLUSTER", "BUMPEPOCH") and self._moves_only_atomically():
+            return  # This can only decide between the two sides of a handoff, which both have keys.
         node = self._nodes[command.node]
         is_assigned = _may_assign(command, self._slot) and self._is_owned_by(node)
         if is_assigned and self._is_ledger_stranded(node):
@@ -201,7 +218,8 @@ class ClientSlot:
         return self._slot in node.cluster.migrating or self._slot in node.cluster.importing
 
     def _has_ledger(self, node: SimClusterNode) -> bool:
-        return self._key in node.engine.ks.dbs[0].data
+        ks = node.engine.ks
+        return self._key in ks.dbs[0].data and not ks.in_hidden_slot(self._key)
 
 
 def _may_assign(command: OperatorCommand, slot: int) -> bool:

@@ -8,7 +8,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, cast
 
-from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
+from pyredis.lab.checks.failover_model import (
+    ElectionRecord,
+    FailoverModel,
+    HandoffLoss,
+    OperatorCommand,
+)
 from pyredis.lab.cluster.failover_model.elections import ElectionModel
 from pyredis.lab.cluster.failover_model.migrations import ClientSlot
 from pyredis.lab.cluster.process import SimClusterNode
@@ -57,6 +62,12 @@ class ClusterFailoverModel(FailoverModel):
     ) -> Verdict | None:
         """Return why a migration may have made a primary remove writes of a client, or None."""
         return self._slot(client).removal_verdict(self._nodes[primary.name], is_sent=is_sent)
+
+    def handoff_loss(
+        self, client: SimClient, primary: SimDataNode, shard: str
+    ) -> HandoffLoss | None:
+        """Return which writes of a client a primary of ``shard`` may discard now, or None."""
+        return self._slot(client).handoff_loss(self._nodes[primary.name], shard)
 
     def on_new_primary(self, node: SimDataNode, old: SimDataNode | None) -> None:
         """Record the slots whose migration this promotion or restart has interrupted."""

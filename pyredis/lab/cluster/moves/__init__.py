@@ -1,7 +1,9 @@
 """Atomic slot migration (``cluster/migration/``) in the lab.
 
-channels.py   the messages of its two connections, for the story
-triggers.py   the statement ``when``, which waits for a state of a task
-checks.py     the checks ``handoff`` and ``trimmed``
-handoffs.py   which writes a handoff may lose
+The modules are:
+
+    channels.py   the messages of its two connections, for the story
+    triggers.py   the statement ``when``, which waits for a state of a task
+    checks.py     the checks ``handoff`` and ``trimmed``
+    handoffs.py   which writes a handoff may lose
 """
