@@ -244,7 +244,7 @@ def trimslots(ctx: ClusterContext, word: bytes, count: bytes, *bounds: bytes) ->
         raise Error("ERR invalid number of ranges")
     unwanted = admin.slot_set("trimslots", bounds)
     if ctx.session.from_primary:
-        cluster.set_transit(slots.without(cluster.transit_slots, unwanted))
+        replicas.on_trimmed(cluster, unwanted)
         migrations.trimmer.obey(unwanted)
     elif ctx.engine.loading:  # Later commands of the file may write to these slots again.
         keys.delete(ctx.db, keys.within(ctx.db, unwanted))

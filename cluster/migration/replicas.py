@@ -15,6 +15,10 @@ auxiliary field. Append-only files get the keys and TRIMSLOTS only.
 A primary may die before it has sent TRIMSLOTS. So a replica remembers the slots for which that may
 be due (``Cluster.transit_slots``), and hides those that its shard does not own. If it is promoted,
 it trims them. It does not resume the task.
+
+TRIMSLOTS may also arrive before the target's claim. Differs from Redis: the replica then does not
+inherit these slots. With its new epoch it would win them back empty, and the target would delete
+the only copy of their keys.
 """
 
 from __future__ import annotations
@@ -73,3 +77,11 @@ def on_report(cluster: Cluster, report: bytes) -> None:
         # An empty slot may be left out of TRIMSLOTS, and may later be imported key by key.
         doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()
     cluster.set_transit(without(cluster.transit_slots, slots) | doubtful)
+
+
+def on_trimmed(cluster: Cluster, trimmed: int) -> None:
+    """Note that our primary has deleted its keys of the slots ``trimmed``."""
+    primary = cluster.myself.shard
+    given_away = trimmed & primary.slots
+    primary.released |= given_away  # If it does own them again, its next message corrects this.
+    cluster.set_transit(without(cluster.transit_slots, trimmed) | given_away)
