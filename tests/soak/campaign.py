@@ -85,7 +85,10 @@ def _campaign(options: argparse.Namespace) -> int:
     for headers, rows in (
         (("check", "seeds", "times"), report.checks()),
         (("cause of loss", "seeds", "writes"), report.causes()),
+        (("state of a move", "seeds", "faults"), report.states()),
     ):
+        if not rows:
+            continue
         cells = ((row.name, f"{row.share:.1%}", row.total) for row in rows)
         print_table(headers, cells, numeric=headers[1:])
         print()

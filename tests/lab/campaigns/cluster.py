@@ -1,11 +1,12 @@
 """Random cluster scenarios: each seed gives a different cluster, workload, operator and faults.
 
 A run is a sequence of episodes: crises, which are combinations of faults (``cluster_faults.py``),
-and operator routines (``cluster_maintenance.py``). Most checks apply only when little else has gone
-wrong, so the last digit of the seed selects what the episodes are drawn from:
+and operator routines (``cluster_maintenance.py``, ``cluster_moves.py``). Most checks apply only
+when little else has gone wrong, so the last digit of the seed selects the kinds of episodes:
 
     0, 5        one primary is lost in a healthy cluster: the failover is checked
-    1, 4, 7     slots move; links may be slow, but every node keeps running
+    1, 7        slots move key by key; links may be slow, but every node keeps running
+    4           slots move atomically, with faults in the states of the source and of the target
     2, 8        maintenance: membership changes, rolling restarts, manual failovers
     3, 6        crises, such as power cuts during an election, mixed with all of the above
     9           a primary is lost for long, and its replicas are empty or have diverged
@@ -21,6 +22,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from random import Random
 from typing import Final
 
@@ -42,7 +44,7 @@ from pyredis.lab.scenario.network_settings import Latency, NetworkSetting, Packe
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
 from pyredis.protocol.nodes import divide_slots
-from tests.lab.campaigns.cluster_maintenance import Maintenance
+from tests.lab.campaigns.cluster_moves import AtomicMoves
 from tests.lab.campaigns.faults import Extensions, block
 from tests.lab.campaigns.slowness import slow_period
 
@@ -66,7 +68,8 @@ class Theme(enum.Enum):
     """
 
     ONE_LOSS = (0, 5)
-    MOVES = (1, 4, 7)
+    MOVES = (1, 7)
+    ATOMIC_MOVES = (4,)
     MAINTENANCE = (2, 8)
     CRISES = (3, 6)
     POOR_CHOICE = (9,)
@@ -82,13 +85,14 @@ def random_scenario(seed: int) -> Scenario:
     return _ScenarioGenerator(World(seed).stream("cluster"), theme, extensions).scenario(seed)
 
 
-class _ScenarioGenerator(Maintenance):
+class _ScenarioGenerator(AtomicMoves):
     """The random generator of one cluster scenario."""
 
     def __init__(self, rng: Random, theme: Theme, extensions: Extensions) -> None:
         super().__init__(rng)
         self.theme = theme
         self.extensions = extensions
+        self.triggers = []
         # For ``moved-write``, the source of a migration dies, and its only replica takes over.
         self.loses_source = theme is Theme.ONE_LOSS and "open-slots" in extensions.names
         # The cost of a run grows with the square of the nodes, and with the rate of their pings.
@@ -113,6 +117,8 @@ class _ScenarioGenerator(Maintenance):
         if theme is Theme.ONE_LOSS:  # the checks need a cluster that has been healthy for a while
             self.start_us += 2 * self.timeout_ms * US_PER_MS
             self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
+        if theme is Theme.ATOMIC_MOVES:  # Recovery takes most of a run, so more moves cost little.
+            self.end_us += 8 * US_PER_S
         if theme is Theme.POOR_CHOICE:  # longer than a failover and the default ha-data-wait
             self.timeout_ms = min(self.timeout_ms, 1000)
             self.end_us = self.start_us + (14 * self.timeout_ms + 6000) * US_PER_MS
@@ -141,6 +147,7 @@ class _ScenarioGenerator(Maintenance):
         episodes = [step for step in self._episodes() if step.time_us < self.end_us]
         if self.theme in (Theme.MAINTENANCE, Theme.CRISES):
             episodes += slow_period(seed, self.nodes, self.start_us, self.end_us)
+        scenario = replace(scenario, triggers=tuple(self.triggers))
         return with_steps(scenario, [*episodes, *self._repairs()])
 
     def _config(self) -> Iterator[NodeDirective]:
@@ -154,6 +161,8 @@ class _ScenarioGenerator(Maintenance):
         ]
         if self.chance(3):
             lines.append("cluster-require-full-coverage no")
+        if self.theme is Theme.ATOMIC_MOVES:
+            lines.append(f"cluster-slot-migration-write-pause-timeout {self.one_of(300, 10_000)}")
         # Persistence is the same everywhere, or by role, or drawn for each node.
         usual = self.one_of(*_PERSISTENCE[1:]), self.one_of(*_PERSISTENCE)
         primary, replica = self.one_of(usual[:1] * 2, usual, (None, None))
@@ -181,12 +190,17 @@ class _ScenarioGenerator(Maintenance):
                 (primary,) if self.chance(3) else self.nodes,
                 finds_primary=True,
                 slot=slot,
-                mix=CLUSTER_MIX if self.chance(3) else (),
+                mix=self._mix(),
                 wait=Wait(1, self.rng.randrange(20, 200)) if self.chance(3) else None,
                 interval_us=self.rng.randrange(30, 150) * US_PER_MS,
                 start_us=2 * US_PER_S,
                 end_us=self.end_us,
             )
+
+    def _mix(self) -> tuple[str, ...]:
+        if self.theme is Theme.ATOMIC_MOVES:  # Keys must expire and be deleted while they move.
+            return (*CLUSTER_MIX, "expiry", "expiry", "fields")
+        return CLUSTER_MIX if self.chance(3) else ()
 
     def _episodes(self) -> Iterator[Step]:
         time_us = self.soon(self.start_us, 1000)
@@ -208,6 +222,7 @@ class _ScenarioGenerator(Maintenance):
             self.bump_epoch,
             self.rebalance,
             self.cancel_migration,
+            *[self.move_atomically] * 3,
         ]
         if self.theme is Theme.MAINTENANCE and self.spares:
             yield from self.grow(time_us)
@@ -219,6 +234,9 @@ class _ScenarioGenerator(Maintenance):
             if self.theme is Theme.MOVES:
                 yield from self.one_of(*moves)(time_us)
                 time_us = self.soon(time_us + 200 * US_PER_MS, 2000)
+            elif self.theme is Theme.ATOMIC_MOVES:
+                yield from self.move_atomically(time_us)
+                time_us = self.soon(time_us + 300 * US_PER_MS, 1000, 3000)
             elif self.theme is Theme.MAINTENANCE or self.chance(4):
                 yield from self.one_of(*maintenance)(time_us)
                 time_us = self.soon(time_us + 200 * US_PER_MS, 1000, 4000)

@@ -20,7 +20,7 @@ MIN_SEEDS: Final = 100
 
 
 class Row(NamedTuple):
-    """The statistics of one check or one cause of a loss."""
+    """The statistics of one check, one cause of a loss, or one state."""
 
     name: str
     share: float  # of the seeds, from 0 to 1
@@ -36,6 +36,8 @@ class CampaignReport:
         self._checks: Counter[str] = Counter()  # times made, by check
         self._arose = Counter({cause.value: 0 for cause in Cause})  # seeds, by cause
         self._writes: Counter[str] = Counter()  # by cause
+        self._reached: Counter[str] = Counter()  # seeds, by state of an atomic move
+        self._faults: Counter[str] = Counter()  # by that state
         self._totals: Counter[str] = Counter()
 
     def add(self, outcome: Outcome) -> None:
@@ -47,6 +49,8 @@ class CampaignReport:
         self._arose.update({lost.cause for lost in outcome.lost})
         for lost in outcome.lost:
             self._writes[lost.cause] += len(lost.numbers)
+        self._reached.update(set(outcome.states_hit))
+        self._faults.update(outcome.states_hit)
         self._totals.update(outcome.counters)
 
     @property
@@ -70,6 +74,10 @@ class CampaignReport:
     def causes(self) -> list[Row]:
         """Return, for each cause, the share of seeds in which it arose and the writes lost."""
         return self._rows(self._arose, self._writes)
+
+    def states(self) -> list[Row]:
+        """Return, for each state of an atomic move, in which share of seeds a fault hit it."""
+        return sorted(self._rows(self._reached, self._faults))
 
     def _rows(self, seeds: Counter[str], counts: Counter[str]) -> list[Row]:
         return [Row(name, count / self.seeds, counts[name]) for name, count in seeds.items()]
