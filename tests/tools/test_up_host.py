@@ -170,6 +170,17 @@ def test_a_kept_group_refuses_another_host_or_name(changed: str) -> None:
 
 
 @pretended
+@pytest.mark.parametrize("host", ["box", "127.0.0.1"])
+def test_the_command_for_a_kept_group_has_a_place_for_the_password(host: str) -> None:
+    up(f"sentinel --host {host} --name a --requirepass hunter2 --keep data")
+    with pytest.raises(ToolError) as raised:
+        up(f"sentinel --host {host} --requirepass hunter2 --keep data")
+    _, suggestion = str(raised.value).split("To start that group: pyredis up ")
+    assert suggestion.endswith(" --requirepass PASSWORD")
+    up(suggestion)
+
+
+@pretended
 @pytest.mark.parametrize(
     "arguments", ["sentinel --name a", "raft --name a", "raft --raft-group-name a"]
 )

@@ -71,9 +71,11 @@ def shape_in(folder: Path) -> str:
 def _check_shape(folder: Path, group: Description) -> None:
     if shape := shape_in(folder):
         if shape != group.shape:
+            # Without this option, the command would be refused or would leave the group open.
+            login = " --requirepass PASSWORD" if group.value_of("requirepass") else ""
             raise ToolError(
                 f"{folder} holds a group whose files contain its addresses. To start that group: "
-                f"pyredis up {shape} --keep {shlex.quote(str(folder))}"
+                f"pyredis up {shape} --keep {shlex.quote(str(folder))}{login}"
             )
     elif any(folder.glob("*.incr.aof")):
         raise ToolError(f"{folder} is a part of the data. Give --keep {folder.parent}")
