@@ -23,7 +23,7 @@ from pyredis.tools import cli
 from tests.sentinel.groups import until
 from tests.support import REDIS_SERVER, ROOT
 from tests.support.transcripts import code_blocks, commands, matches
-from tests.tools.up import LIMIT_S, Start, homes, pasted, processes_of
+from tests.tools.up import LIMIT_S, Start, homes, pasted, processes_of, run
 
 
 def pyredis_up(*words: str) -> int:
@@ -93,6 +93,16 @@ def test_cluster_starts_and_can_be_operated(
         "1",
     ]
     assert captured.err.startswith("A cluster has several primaries; name one")
+
+
+@pytest.mark.slow
+def test_a_cluster_moves_slots_atomically(start: Start, capsys: pytest.CaptureFixture[str]) -> None:
+    group = start("cluster", "--replicas", "0")
+    group.wait_for("from redis.cluster")
+    group.ask("SET", "b", "1")  # The key is in slot 3300, which belongs to node-1.
+    run(capsys, "cluster reshard --to node-2 --slots 3300 --yes --timeout 20")
+    assert "completed" in run(capsys, "up node-2: CLUSTER MIGRATION STATUS ALL")
+    assert run(capsys, "up node-2: GET b") == "1\n"
 
 
 @pytest.mark.slow
