@@ -309,6 +309,12 @@ class Migrations(StateMachineComponent):
         except OSError as error:
             self.perform(task.fail(now_ms, f"Cannot write the AOF: {error.strerror}"))
             return
+        # After a restart without the claim in nodes.conf, we would delete the keys as a mere copy.
+        # With the extension ``full-disk``, a node outlives a failed write, so try one first.
+        self._service.save_now()
+        if error_text := self._service.save_error:
+            self.perform(task.fail(now_ms, f"Cannot write nodes.conf: {error_text}"))
+            return
         claims.take_over(self._service.machine.at(now_ms), outcome.slots)
         self.perform(task.on_claimed())
         self._service.finish()

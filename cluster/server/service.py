@@ -174,6 +174,11 @@ class Service(StateMachineComponent):
             self.perform([action])
             self._due_ms = self.machine.deadline()
 
+    def save_now(self) -> None:
+        """Write ``nodes.conf`` even if it has not changed, and so update ``save_error``."""
+        self.cluster.save()
+        self.persist()
+
     def _announce_life(self) -> None:
         """Send PONGs from inside a slow script, so that the others do not replace this node.
 
