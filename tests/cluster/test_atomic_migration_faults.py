@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from tests.cluster.migration_group import Shards
+import pytest
+
+from tests.cluster.migration_group import Shards, key
 
 
 def test_a_source_that_has_restarted_empty_waits_for_its_guarded_replica() -> None:
@@ -27,3 +29,17 @@ def test_the_target_does_not_make_a_claim_that_it_cannot_save() -> None:
     shards.target.shell.is_full = False
     shards.target.boot()
     assert (shards.source.stored, shards.target.stored) == (names, set())
+
+
+@pytest.mark.parametrize("last", [109, 8191])  # The second leaves the source without slots.
+def test_the_successor_of_the_source_does_not_claim_slots_that_it_has_trimmed(last: int) -> None:
+    shards = Shards(replicas=True, cluster_allow_replica_migration="no")
+    names = shards.fill()
+    shards.deaf.add(shards.source_replica)
+    shards.target("CLUSTER", "MIGRATION", "IMPORT", 0, last)
+    shards.source.kill()
+    shards.source_replica("CLUSTER", "FAILOVER", "TAKEOVER")
+    shards.deaf.clear()
+    shards.settle()
+    assert shards.target.stored == names
+    assert shards.source_replica("GET", key(0)) == b"MOVED 100 10.0.0.3:6379"
