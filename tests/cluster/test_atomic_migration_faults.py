@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.cluster.model import messages
+from pyredis.cluster.rules import claims
 from tests.cluster.migration_group import Shards, key
 
 
@@ -43,3 +45,19 @@ def test_the_successor_of_the_source_does_not_claim_slots_that_it_has_trimmed(la
     shards.settle()
     assert shards.target.stored == names
     assert shards.source_replica("GET", key(0)) == b"MOVED 100 10.0.0.3:6379"
+
+
+def test_a_restart_deletes_the_keys_of_a_move_that_a_third_node_has_reported() -> None:
+    shards = Shards(appendonly="yes", ha_extensions="keep-keys")
+    source, service = shards.source, shards.source.service
+    source("CLUSTER", "BUMPEPOCH")  # The target's claim then needs a new epoch.
+    shards.fill()
+    shards.deaf.add(source)
+    shards.move()
+    owner = shards.target.service.cluster.myself
+    update = messages.Update(owner.id, owner.config_epoch, owner.slots)
+    source.batch(lambda: (claims.on_update(service.cluster, update), service.finish()))
+    assert source.state == "completed"
+    source.kill()
+    source.boot()
+    assert (source.stored, source.service.cluster.importing) == (set(), {})
