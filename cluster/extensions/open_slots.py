@@ -113,8 +113,9 @@ class OpenSlots(Extension):
             if slots.contains(cluster.myself.slots, slot):
                 if is_migrating:
                     cluster.migrating[slot] = other
-            elif not is_migrating or cluster.server.count_keys(slot):
+            elif not is_migrating or slots.contains(cluster.server.slots_with_keys(), slot):
                 # A slot that was leaving has been claimed early: its remaining keys must stay.
+                # They are hidden now, so ``count_keys`` would not find them.
                 cluster.importing[slot] = other
             cluster.routing_changed()
 

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.cluster.extensions.open_slots import OpenSlot
 from pyredis.cluster.model import messages
 from pyredis.cluster.rules import claims
-from tests.cluster.migration_group import Shards, key
+from tests.cluster.migration_group import FIRST, Shards, key
 
 
 def test_a_source_that_has_restarted_empty_waits_for_its_guarded_replica() -> None:
@@ -61,3 +62,19 @@ def test_a_restart_deletes_the_keys_of_a_move_that_a_third_node_has_reported() -
     source.kill()
     source.boot()
     assert (source.stored, source.service.cluster.importing) == (set(), {})
+
+
+def test_a_promoted_replica_keeps_the_hidden_keys_of_a_slot_that_was_claimed_early() -> None:
+    shards = Shards(replicas=True, ha_extensions="open-slots")
+    source, replica, target = shards.source, shards.source_replica, shards.target
+    source("SET", key(0), 1)
+    target("CLUSTER", "SETSLOT", FIRST, "IMPORTING", source.id)
+    source("CLUSTER", "SETSLOT", FIRST, "MIGRATING", target.id)
+    mark = OpenSlot(FIRST, replica.service.cluster.nodes[target.id], is_migrating=True)
+    announcement = messages.extension(messages.OPEN_SLOTS, mark.pack())
+    replica.service.cluster.myself.shard.ping_extensions = (announcement,)
+    source.kill()
+    target("CLUSTER", "SETSLOT", FIRST, "NODE", target.id)
+    replica("CLUSTER", "FAILOVER", "TAKEOVER")
+    assert replica.stored == {key(0)}
+    assert FIRST in replica.service.cluster.importing
