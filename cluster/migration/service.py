@@ -91,6 +91,8 @@ class Migrations(StateMachineComponent):
         engine.on_pause.append(self._on_pause)
         engine.on_pause_end.append(self._send_reports)
         engine.on_flush.append(self._on_flush)
+        # A load changes keys without commands, and leaves out those that seem to have expired.
+        engine.before_load.append(lambda: self.cancel("a reload of the dataset"))
         engine.on_disconnect.append(self._on_disconnect)
         node.saver.before_snapshot.append(self.trimmer.before_snapshot)
         node.saver.aux_providers.append(self._aux_fields)

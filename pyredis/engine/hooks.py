@@ -105,6 +105,7 @@ class Hooks:
         self.on_pause: list[Callable[[str], None]] = []  # called with the reason of a new pause
         self.on_pause_end: list[Job] = []
         self.on_flush: list[Job] = []  # called before FLUSHDB or FLUSHALL empties a database
+        self.before_load: list[Job] = []  # called before a file or a full sync replaces keys
         self.on_data_replaced: list[Job] = []
         # Called with the number of milliseconds for which a long command has stalled the server.
         self.on_stall: list[Callable[[int], None]] = []

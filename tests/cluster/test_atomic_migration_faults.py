@@ -78,3 +78,15 @@ def test_a_promoted_replica_keeps_the_hidden_keys_of_a_slot_that_was_claimed_ear
     replica("CLUSTER", "FAILOVER", "TAKEOVER")
     assert replica.stored == {key(0)}
     assert FIRST in replica.service.cluster.importing
+
+
+def test_a_reload_cancels_an_import() -> None:
+    shards = Shards()
+    shards.source("SET", key("extended"), 1, "PX", 1000)
+    names = shards.fill() | {key("extended")}
+    shards.begin()
+    shards.source("PERSIST", key("extended"))
+    shards.wait(2000)
+    shards.target("DEBUG", "RELOAD")  # It does not load the key whose old deadline has passed.
+    shards.release()
+    assert (shards.source.stored, shards.target.stored) == (names, set())
