@@ -19,7 +19,7 @@ from pyredis.cluster.migration import replicas
 from pyredis.cluster.migration.outcomes import Channel
 from pyredis.cluster.migration.source import Source
 from pyredis.cluster.migration.target import Target
-from pyredis.cluster.migration.task import State
+from pyredis.cluster.migration.task import State, ranges_text
 from pyredis.cluster.model import slots
 from pyredis.cluster.server import admin, keys
 from pyredis.commands.args import integer, syntax_error
@@ -90,7 +90,7 @@ def _select(arguments: tuple[bytes, ...], tasks: list[Task | None]) -> list[Task
 def _status(task: Task) -> Reply:
     return {
         b"id": task.id.encode(),
-        b"slots": task.ranges_text.encode(),
+        b"slots": ranges_text(task.slots).encode(),
         b"source": task.source_id.encode(),
         b"dest": task.target_id.encode(),
         b"operation": task.operation.encode(),

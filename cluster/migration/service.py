@@ -32,7 +32,7 @@ from pyredis.cluster.migration.outcomes import (
 from pyredis.cluster.migration.outgoing import Outgoing
 from pyredis.cluster.migration.source import Source
 from pyredis.cluster.migration.target import Target
-from pyredis.cluster.migration.task import State, Task, find_source
+from pyredis.cluster.migration.task import State, Task, find_source, ranges_text
 from pyredis.cluster.migration.trimming import Trimmer
 from pyredis.cluster.model import slots
 from pyredis.cluster.rules import claims
@@ -265,6 +265,12 @@ class Migrations(StateMachineComponent):
         for task in (self.task, *self.ended):
             if task is not None and (task.is_running or task.slots & self.trimmer.due):
                 return {replicas.AUX_FIELD: task.report().decode()}
+        if due := self.trimmer.due:
+            # After a promotion or a restart, no task has these slots. To the replica they are what
+            # a failed import leaves behind.
+            own_id = self.cluster.myself.id
+            fields = own_id, own_id, own_id, Target.operation, State.FAILED.value, ranges_text(due)
+            return {replicas.AUX_FIELD: ":".join(fields)}
         return {}
 
     def _end_attempt(self, outcome: EndAttempt) -> None:

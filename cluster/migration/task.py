@@ -67,6 +67,11 @@ class SnapshotState(Enum):
     COMPLETED = "completed"
 
 
+def ranges_text(moving: int) -> str:
+    """Format a bitmap as Redis does for a task, such as ``100-109 700-700``."""
+    return " ".join(f"{first}-{last}" for first, last in slots.ranges(moving))
+
+
 def find_source(cluster: Cluster, wanted: int) -> KnownNode:
     """Return the owner of the slots ``wanted``. Raises Error if they cannot move now."""
     if cluster.myself.is_replica:
@@ -124,16 +129,11 @@ class Task:
         """Whether an attempt is in progress."""
         return not self.has_ended and self.state not in (State.NONE, State.FAILED)
 
-    @property
-    def ranges_text(self) -> str:
-        """The slots as Redis writes them here, such as ``100-109 700-700``."""
-        return " ".join(f"{first}-{last}" for first, last in slots.ranges(self.slots))
-
     def report(self) -> bytes:
         """Return ``id:source:target:operation:state:slots``, for the replicas."""
         state = State.FAILED if self.state is State.CANCELED else self.state
         fields = self.id, self.source_id, self.target_id, self.operation, state.value
-        return ":".join([*fields, self.ranges_text]).encode()
+        return ":".join([*fields, ranges_text(self.slots)]).encode()
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due, or None if no timer runs."""

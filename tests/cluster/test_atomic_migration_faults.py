@@ -7,7 +7,7 @@ import pytest
 from pyredis.cluster.extensions.open_slots import OpenSlot
 from pyredis.cluster.model import messages
 from pyredis.cluster.rules import claims
-from tests.cluster.migration_group import FIRST, Shards, key
+from tests.cluster.migration_group import FIRST, LAST, Shards, key
 
 
 def test_a_source_that_has_restarted_empty_waits_for_its_guarded_replica() -> None:
@@ -90,3 +90,38 @@ def test_a_reload_cancels_an_import() -> None:
     shards.target("DEBUG", "RELOAD")  # It does not load the key whose old deadline has passed.
     shards.release()
     assert (shards.source.stored, shards.target.stored) == (names, set())
+
+
+def test_a_lagging_replica_knows_that_the_slots_have_come_back() -> None:
+    shards = Shards(replicas=True)
+    names, replica = shards.fill(), shards.source_replica
+    link = shards.wire(replica, shards.source)
+    link.held = True
+    shards.move()
+    shards.source("CLUSTER", "MIGRATION", "IMPORT", FIRST, LAST)
+    link.held = False
+    shards.settle()
+    shards.source.kill()
+    replica("CLUSTER", "FAILOVER", "TAKEOVER")
+    shards.wait(2100)
+    assert (replica.stored, replica("STRLEN", key(0))) == (names, 100)
+
+
+def test_a_full_sync_tells_of_trimming_that_belongs_to_no_task(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    shards = Shards(replicas=True)
+    first, second = shards.target, shards.target_replica
+    shards.fill()
+    shards.begin()
+    trimmer = second.service.migrations.trimmer
+    monkeypatch.setattr(trimmer, "_run_slice", lambda: None)  # It is still looking for the keys.
+    monkeypatch.setattr(trimmer, "_deadline", lambda: None)
+    first.kill()
+    second("CLUSTER", "FAILOVER", "TAKEOVER")
+    first.boot()
+    shards.wait_for_links()
+    assert first.stored
+    second.kill()
+    first("CLUSTER", "FAILOVER", "TAKEOVER")
+    assert not first.stored
