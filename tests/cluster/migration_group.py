@@ -161,3 +161,11 @@ class Shards(Group):
     def main(self) -> Wire:
         """The main channel."""
         return next(each for each in self.wires if each.link > MIGRATION_LINKS)
+
+
+def assert_moved(shards: Shards, names: set[bytes]) -> None:
+    """Assert that the task has completed, and that only the target has the keys ``names``."""
+    assert (shards.source.state, shards.target.state) == ("completed", "completed")
+    assert (shards.source.stored, shards.target.stored) == (set(), names)
+    assert set(shards.target("KEYS", "*")) == names
+    assert shards.source("GET", key(0)).startswith(b"MOVED")

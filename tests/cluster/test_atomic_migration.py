@@ -12,15 +12,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.base.interfaces.system import ManualClock
-from pyredis.cluster.migration import source, target
-from pyredis.cluster.migration.task import State
-from pyredis.cluster.server.commands import command_table
-from pyredis.cluster.server.service import ClusterNode
-from pyredis.config.config import Config
-from pyredis.engine.engine import Engine
-from tests.cluster.migration_group import FIRST, LAST, Node, Shards, key
-from tests.support.cluster_node import Shell
+from tests.cluster.migration_group import FIRST, LAST, Node, Shards, assert_moved, key
 
 STAYS = key("stays", 5000)  # on the source
 OWN = key("own", 9000)  # on the target
@@ -34,13 +26,6 @@ def shards() -> Shards:
 @pytest.fixture
 def replicated() -> Shards:
     return Shards(replicas=True)
-
-
-def assert_moved(shards: Shards, names: set[bytes]) -> None:
-    assert (shards.source.state, shards.target.state) == ("completed", "completed")
-    assert (shards.source.stored, shards.target.stored) == (set(), names)
-    assert set(shards.target("KEYS", "*")) == names
-    assert shards.source("GET", key(0)).startswith(b"MOVED")
 
 
 def assert_stayed(shards: Shards, names: set[bytes]) -> None:
@@ -621,102 +606,3 @@ def test_slots_that_are_assigned_again_are_trimmed_first(
     shards.source("CLUSTER", "DELSLOTSRANGE", FIRST, LAST)
     shards.source("CLUSTER", "ADDSLOTSRANGE", FIRST, LAST)
     assert not shards.source.stored
-
-
-# Refused requests
-
-
-@pytest.mark.parametrize(
-    ("words", "error"),
-    [
-        ("IMPORT 1 2 3", "wrong number of arguments for 'cluster|migration' command"),
-        ("IMPORT 5 2", "start slot number 5 is greater than end slot number 2"),
-        ("IMPORT 1 5 3 7", "Slot 3 specified multiple times"),
-        ("IMPORT 1 16384", "Invalid or out of range slot"),
-        ("IMPORT 9000 9000", "this node is already the owner of the slot range"),
-        ("IMPORT 8191 8192", "slots belong to different source nodes"),
-        ("IMPORT 1 1 109 200", "overlapping import exists for slot range: 109-200"),
-        ("IMPORT 110 110", "another ASM task is already in progress"),
-        ("CANCEL ID", "wrong number of arguments for 'cluster|migration' command"),
-        ("CANCEL ALL x", "wrong number of arguments for 'cluster|migration' command"),
-        ("CANCEL x", "unknown argument"),
-        ("OTHER x", "unknown argument"),
-    ],
-)
-def test_a_refused_request_changes_nothing(shards: Shards, words: str, error: str) -> None:
-    names = shards.fill()
-    shards.begin()
-    assert shards.target("CLUSTER", "MIGRATION", *words.split()) == f"ERR {error}".encode()
-    shards.release()
-    assert_moved(shards, names)
-
-
-def test_the_two_kinds_of_move_exclude_each_other(replicated: Shards) -> None:
-    node, other = replicated.target, replicated.source
-    request = ("CLUSTER", "MIGRATION", "IMPORT", FIRST, LAST)
-    assert replicated.target_replica(*request) == b"ERR slot migration not allowed on replica."
-    node("CLUSTER", "SETSLOT", 1, "IMPORTING", other.id)
-    assert b"must be STABLE" in node(*request)
-    node("CLUSTER", "SETSLOT", 1, "STABLE")
-    replicated.fill()
-    replicated.begin()
-    assert b"atomic slot migration" in other("CLUSTER", "SETSLOT", FIRST, "MIGRATING", node.id)
-    assert b"being imported" in node("TRIMSLOTS", "RANGES", 1, FIRST, FIRST)
-    assert other("TRIMSLOTS", "RANGES", 1, 5, 9) == b"ERR the slot 5 is served by this node"
-
-
-def test_a_replica_that_does_not_know_trimslots_prevents_a_move(replicated: Shards) -> None:
-    replica = replicated.source.service.cluster.nodes[replicated.source_replica.id]
-    replica.header = replicated.source_replica.service.cluster.header()  # as from Redis 7.0
-    replicated.move()
-    assert "cannot follow an atomic slot migration" in replicated.target.task["last_error"]
-
-
-# The internal secret
-
-
-def test_the_secret_replaces_the_password_but_allows_only_syncslots() -> None:
-    shards = Shards()
-    names = shards.fill()
-    shards.source("CONFIG", "SET", "requirepass", "word")
-    shards.move()
-    assert_moved(shards, names)
-    node, secret = shards.source.connect(), shards.source.node.internal_secret()
-    assert node("AUTH", "internal connection", secret[:-1]).startswith(b"WRONGPASS")
-    assert node("AUTH", "internal connection", secret) == b"OK"
-    shards.source("CONFIG", "SET", "requirepass", "")  # This recomputes all permissions.
-    for words in (
-        "CONFIG GET requirepass",
-        "GET a",
-        "RESET",
-        "MULTI",
-        "CLUSTER NODES",
-        "PSYNC ? -1",
-    ):
-        assert node(*words.split()).startswith(b"NOPERM")
-    assert node("CLUSTER", "SYNCSLOTS", "CONF", "NODE-ID", shards.target.id) == b"OK"
-    for words in ("STREAM-EOF", "CONF ASM-TASK a:b:c:import:none:1-1", f"SYNC {'a' * 40} 100 100"):
-        assert node("CLUSTER", "SYNCSLOTS", *words.split()).startswith(b"ERR")
-
-
-def test_the_secret_comes_from_the_source_of_secrets_that_the_shell_gives() -> None:
-    def secret(seed: int, random_bytes: Callable[[int], bytes]) -> bytes:
-        config = Config()
-        config.cluster_enabled = True
-        engine = Engine(config, ManualClock(), Random(seed), command_table())
-        engine.random_bytes = random_bytes
-        return ClusterNode(engine, Shell()).internal_secret()
-
-    assert secret(1, bytes) == secret(2, bytes) != secret(1, Random(3).randbytes)
-
-
-def test_an_ordinary_client_cannot_use_syncslots(shards: Shards) -> None:
-    client = shards.source.connect()
-    assert b"only allowed for internal clients" in client("CLUSTER", "SYNCSLOTS", "SYNC", "a", 1, 1)
-    assert client.closed
-
-
-def test_the_transition_tables_cover_all_states() -> None:
-    tables = (source.TRANSITIONS, target.TRANSITIONS)
-    reachable = {state for table in tables for states in table.values() for state in states}
-    assert reachable | {State.FAILED, State.CANCELED} == set(State)
