@@ -21,7 +21,7 @@ If no claim arrives, the source cannot tell whether the target is dead or only s
 ever would turn the failure of one node into an outage of another. So the source resumes its writes
 after ``cluster-slot-migration-write-pause-timeout``. If the target was only slow, its claim still
 wins, and the writes since the end of the pause are lost. The same holds if the task is canceled
-here after STREAM-EOF.
+here after STREAM-EOF, or if this node restarts or is replaced then.
 
 Redis: ``clusterSyncSlotsCommand``, ``asmCron``.
 """
