@@ -77,11 +77,14 @@ def on_report(cluster: Cluster, report: bytes) -> None:
         # An empty slot may be left out of TRIMSLOTS, and may later be imported key by key.
         doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()
     cluster.set_transit(without(cluster.transit_slots, slots) | doubtful)
+    cluster.trimmed_slots = without(cluster.trimmed_slots, slots)  # They may be coming back.
 
 
 def on_trimmed(cluster: Cluster, trimmed: int) -> None:
     """Note that our primary has deleted its keys of the slots ``trimmed``."""
     primary = cluster.myself.shard
-    given_away = trimmed & primary.slots
-    primary.released |= given_away  # If it does own them again, its next message corrects this.
-    cluster.set_transit(without(cluster.transit_slots, trimmed) | given_away)
+    cluster.set_transit(without(cluster.transit_slots, trimmed))
+    if given_away := trimmed & primary.slots:
+        primary.released |= given_away  # If it does own them again, its next message corrects this.
+        cluster.trimmed_slots |= given_away
+        cluster.save(is_urgent=True)  # The file omits released slots.

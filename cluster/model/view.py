@@ -142,6 +142,7 @@ class Cluster:
         # Slots (claims.py; owners change only through ``assign``)
         self.table = SlotTable()
         self.transit_slots = 0  # slots of which this node may have a mere copy (``migration/``)
+        self.trimmed_slots = 0  # on a replica: its primary has trimmed them before we saw a claim
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
 

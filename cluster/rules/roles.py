@@ -36,7 +36,7 @@ def become_primary(cluster: Cluster, slots: int, config_epoch: int, reason: Role
 def replace_primary(cluster: Cluster, config_epoch: int, reason: RoleReason) -> None:
     """Take over our primary's slots (``clusterFailoverReplaceYourMaster``)."""
     old = cluster.myself.shard
-    moved_away = old.released & cluster.transit_slots  # See ``migration/replicas.py``.
+    moved_away = old.released & cluster.trimmed_slots  # See ``migration/replicas.py``.
     become_primary(cluster, old.slots & ~moved_away, config_epoch, reason)
     for extension in cluster.extensions:
         extension.on_promotion(old)

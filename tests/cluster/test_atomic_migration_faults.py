@@ -125,3 +125,13 @@ def test_a_full_sync_tells_of_trimming_that_belongs_to_no_task(
     second.kill()
     first("CLUSTER", "FAILOVER", "TAKEOVER")
     assert not first.stored
+
+
+def test_no_slot_stays_hidden_on_a_replica_that_hears_the_claim_late() -> None:
+    shards = Shards(replicas=True)
+    shards.fill()
+    shards.deaf.add(shards.source_replica)
+    shards.move()
+    shards.deaf.clear()
+    shards.settle()
+    assert not shards.source_replica.engine.ks.hidden_slots
