@@ -61,7 +61,7 @@ from pyredis.cluster.migration.outcomes import (
 )
 from pyredis.cluster.migration.task import SnapshotState, State, Task, find_source
 from pyredis.cluster.model.slots import ranges, without
-from pyredis.protocol.nodes import INTERNAL_USER
+from pyredis.engine.acl.users import INTERNAL_USER
 from pyredis.protocol.resp import Error, encode_command
 from pyredis.replication.transfer import LINE_MAX_BYTES
 

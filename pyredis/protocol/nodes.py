@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 from pyredis.protocol.hash_slots import SLOTS as SLOTS
 
 BUS_PORT_OFFSET: Final = 10_000  # the default bus port is the client port plus this
-INTERNAL_USER: Final = b"internal connection"  # the name in the AUTH of one node to another
 
 
 @dataclass

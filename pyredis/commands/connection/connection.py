@@ -13,12 +13,11 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, INT64_MIN, integer_in, syntax_error
 from pyredis.commands.server.modules import modules_of
 from pyredis.config import kinds
-from pyredis.engine.acl.users import DEFAULT
+from pyredis.engine.acl.users import DEFAULT, INTERNAL_USER
 from pyredis.engine.context import Context
 from pyredis.engine.engine import Role, ServerMode
 from pyredis.engine.sessions.session import REPLY_ON, REPLY_SKIP
 from pyredis.node.context import NodeContext
-from pyredis.protocol.nodes import INTERNAL_USER
 from pyredis.protocol.resp import OK, PONG, Error, Reply, Simple, Wire, encode
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.protocol.specs.releases import Release

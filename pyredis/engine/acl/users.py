@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Table
 
 DEFAULT: Final = b"default"
+INTERNAL_USER: Final = b"internal connection"  # the name in the AUTH of one cluster node to another
 _UNCHANGED: Final = (
     "WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
 )
