@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.migration.commands import info_fields
 from pyredis.cluster.model import events
 from pyredis.cluster.server import explain, status
 from pyredis.protocol.client.info import parse_info
@@ -65,5 +66,8 @@ class ClusterMetrics:
 
     def samples(self) -> Iterator[Sample]:
         """Yield the samples that a cluster node has in addition to those of a data node."""
-        yield from field_samples(parse_info(status.info(self._service.cluster).text), _METRIC_NAMES)
+        migration = info_fields(self._service.migrations)
+        fields = parse_info(status.info(self._service.cluster, migration).text)
+        same_names = {name: name for name in fields if name.startswith("cluster_slot_migration_")}
+        yield from field_samples(fields, _METRIC_NAMES | same_names)
         yield from self._stats.samples()
