@@ -23,7 +23,6 @@ from pyredis.protocol.specs.synopsis import Argument, arguments
 
 REASONS: Final = {
     "Whole slots move with Redis' CLUSTER MIGRATION, not with Valkey's protocol.": (
-        "cluster|syncslots *, "
         "cluster|migrateslots, cluster|getslotmigrations, cluster|cancelslotmigrations, "
         "cluster-slot-migration-log-max-len, slot-migration-max-failover-repl-bytes"
     ),

@@ -456,7 +456,7 @@ def slots(ctx: Context) -> Reply:
     flags=_CHANGES,
     since="8.4.0",
     complexity=_SLOT_RANGE_COST,
-    usage="subcommand=<import=IMPORT start-slot end-slot [start-slot end-slot ...] "
+    usage="subcommand=<IMPORT <start-slot end-slot [start-slot end-slot ...]> "
     "| CANCEL cancel=<ID task-id:string | ALL> | STATUS status=<[ID task-id:string] | [ALL]>>",
 )
 def migration(ctx: Context, *arguments: bytes) -> Reply:
@@ -471,8 +471,9 @@ def migration(ctx: Context, *arguments: bytes) -> Reply:
     tips="nondeterministic_output",
     since="8.4.0",
     complexity="O(1)",
-    usage="arg [arg ...]",
-    internal=True,
+    usage="subcommand=<SYNC <task-id slot-range=<start-slot end-slot [start-slot end-slot ...]>> "
+    "| RDBCHANNEL task-id | SNAPSHOT-EOF | STREAM-EOF | ACK state offset | FAIL error "
+    "| CONF option [option ...] value [value ...]>",
 )
 def syncslots(ctx: Context, *arguments: bytes) -> Reply:
     """Used between nodes: carries the messages of an atomic slot migration."""

@@ -32,10 +32,10 @@ if TYPE_CHECKING:
 
 _NAMES_BY_TYPE: Final = {
     "integer": "bit bits client-id cluster-bus-port config-epoch count cursor db destination-db "
-    "end end-slot entries-added entries-read frequency ifdeq-digest ifdne-digest "
+    "end end-slot endslot entries-added entries-read frequency ifdeq-digest ifdne-digest "
     "increment index index1 index2 len limit maxage milliseconds min-idle-time "
-    "min-match-len ms num-matches numfields numids numkeys numlocal numreplicas "
-    "offset port protover rank seconds slot start start-slot stop timeout ttl version "
+    "min-match-len ms num-matches numfields numids numkeys numlocal numranges numreplicas "
+    "offset port protover rank seconds slot start start-slot startslot stop timeout ttl version "
     "weight",
     "key": "key key1 key2 newkey source sourcekey destination destkey dst src",
     "double": "longitude latitude radius width height score",
@@ -127,6 +127,7 @@ _BLOCKS: Final = {
     "start end unit": "range",
     "start end-unit-block": "range",
     "start-slot end-slot": "range",
+    "startslot endslot": "slots",
     "end unit": "end-unit-block",
     "COUNT ANY": "count-block",
     "count WITHVALUES": "options",
