@@ -94,6 +94,27 @@ def test_the_aof_is_replayed_alike_on_the_hot_and_the_general_path(group: int) -
         assert data_digest(hot.engine.ks.dbs) == data_digest(general.engine.ks.dbs)
 
 
+# Lua orders keys that are tables by their addresses, here as in Redis. So a set of tables, such as
+# the flags of a key in RESP3, has another order in each run unless the script sorts it.
+CALL = b"""
+local function ordered(value)
+    if type(value) ~= 'table' then return value end
+    if value.set and type(next(value.set)) == 'table' then
+        local members = {}
+        for member in pairs(value.set) do
+            table.insert(members, cmsgpack.pack(ordered(member)))
+        end
+        table.sort(members)
+        return {'set', members}
+    end
+    for key, item in pairs(value) do value[key] = ordered(item) end
+    return value
+end
+redis.setresp(%d)
+return ordered(redis.pcall(unpack(ARGV)))
+"""
+
+
 def scripted(commands: list[Argv], protocol: int) -> list[object]:
     """Run each command in a script, and return all that can be observed."""
     client, feed = new_client(notify_keyspace_events="KEAnm"), Recorder()
@@ -101,7 +122,7 @@ def scripted(commands: list[Argv], protocol: int) -> list[object]:
     client.engine.update_observers()
     listener = client.another()
     listener("PSUBSCRIBE", "__key*")
-    script = f"redis.setresp({protocol}) return redis.pcall(unpack(ARGV))".encode()
+    script = CALL % protocol
     replies = [client.raw(encode_command([b"EVAL", script, b"0", *argv])) for argv in commands]
     return [*replies, feed.wire, listener.take(), calls(client), data_digest(client.engine.ks.dbs)]
 
