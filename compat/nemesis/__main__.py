@@ -1,11 +1,17 @@
 """Test Sentinel, cluster and Raft processes under random faults, and compare with Redis 8.8.
 
-    python -m compat.nemesis                             one seed of each kind, on both
+    python -m compat.nemesis                             one seed of each kind
     python -m compat.nemesis --seeds 1..4 --jobs 4       a table like that in the manual
     python -m compat.nemesis --kind cluster --side mixed --faults reshard,kill-primary -v
 
-It needs Linux, root and iproute2. All sides get the same schedule of faults, which depends on the
-seed alone. The timing of real processes does not: repeat a seed to confirm what it has shown.
+It needs Linux, root and iproute2. All sides of one kind get the same schedule of faults, which
+depends on the seed alone. The timing of real processes does not: repeat a seed to confirm what it
+has shown.
+
+The sides ``pyredis``, ``redis`` and ``mixed`` also get the same settings and commands. So their
+Sentinels force each switch, as Redis' must. The side ``coordinated`` is a Sentinel group of pyredis
+whose planned switches use COORDINATED. The heading of a column names whatever it has that Redis
+lacks: that option, ``--extensions`` or ``--modules``.
 
 Asynchronous replication permits lost writes and outages, so these are counted. A run of pyredis
 fails if:
@@ -26,6 +32,8 @@ of the same command has shown such a loss. An atomic migration may lose data in 
 A Raft group also fails if it loses any write, if the members' digests differ in the end, or if the
 history of some further clients is not linearizable. ``--history`` shows that a Sentinel group's
 history is not linearizable.
+
+A run of Redis fails only if it does not come to its end, since the table then lacks its figures.
 """
 
 from __future__ import annotations
@@ -51,6 +59,8 @@ from compat.nemesis.run import KINDS, SIDES, Plan
 from pyredis.tools.lab.arguments import seed_range
 
 _UNSHARE = ("unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc")
+_DEFAULT_SIDES = ("pyredis", "redis", "coordinated")
+UNFINISHED = "the run did not come to its end"
 
 
 def carry_out(root: Path, plan: Plan) -> Result:
@@ -64,7 +74,7 @@ def carry_out(root: Path, plan: Plan) -> Result:
         plan_path.write_text(text)
         command = [*_UNSHARE, sys.executable, "-m", "compat.nemesis.run", folder]
         if subprocess.run(command, cwd=ROOT).returncode:
-            return Result(disorder="the run did not come to its end")
+            return Result(disorder=UNFINISHED)
     return Result(**json.loads(result_path.read_text()))
 
 
@@ -103,15 +113,40 @@ def print_table(results: dict[str, list[Result]]) -> None:
 
 
 def count_failed(runs: Sequence[tuple[Plan, Result]]) -> int:
-    """Return how many of the runs with pyredis have failed."""
+    """Return how many of the runs have failed."""
     does_redis_lose = any(
         plan.side == "redis" and result.has_lost_half_moved_data for plan, result in runs
     )
     failed = 0
     for plan, result in runs:
         may_lose = result.half_moved if does_redis_lose and plan.extensions == "none" else []
-        failed += plan.side != "redis" and bool(result.failures(may_lose))
+        if plan.side == "redis":
+            failed += result.disorder == UNFINISHED
+        else:
+            failed += bool(result.failures(may_lose))
     return failed
+
+
+def _exists(kind: str, side: str) -> bool:
+    """Only Sentinel has COORDINATED switches, and only pyredis has Raft groups."""
+    if side == "coordinated":
+        return kind == "sentinel"
+    return kind != "raft" or side == "pyredis"
+
+
+def make_plans(options: argparse.Namespace) -> list[Plan]:
+    """Return the runs that the options of the command line ask for."""
+    return [
+        Plan(
+            *(kind, side, seed, options.seconds),
+            sorted(options.faults or FAULTS[kind]),
+            *(options.timeout, "none" if side == "redis" else options.extensions),
+            checks_history=options.history and kind == "sentinel",
+            uses_modules=options.modules,
+        )
+        for kind, seed, side in itertools.product(options.kind, options.seeds, options.side)
+        if _exists(kind, side)
+    ]
 
 
 def parse() -> argparse.Namespace:
@@ -121,7 +156,7 @@ def parse() -> argparse.Namespace:
     )
     add = parser.add_argument
     add("--kind", action="append", choices=KINDS, help="default: all")
-    add("--side", action="append", choices=SIDES, help="default: pyredis and redis")
+    add("--side", action="append", choices=SIDES, help=f"default: {', '.join(_DEFAULT_SIDES)}")
     add("--seeds", type=seed_range, default=range(1, 2), metavar="A..B", help="default: 1..1")
     add("--seconds", type=float, default=60, help="the length of a schedule (default: 60)")
     add(
@@ -138,6 +173,7 @@ def parse() -> argparse.Namespace:
         help="the failure detection timeout (default: 2000)",
     )
     add("--extensions", default="none", help="ha-extensions of pyredis (default: none)")
+    add("--modules", action="store_true", help="also write JSON and time series; not with Redis")
     add("--history", action="store_true", help="require a linearizable history of Sentinel, too")
     add("--jobs", type=int, default=2, help="runs at a time (default: 2)")
     add(
@@ -148,40 +184,33 @@ def parse() -> argparse.Namespace:
     )
     add("-v", "--verbose", action="store_true", help="print every episode")
     options = parser.parse_args()
-    options.kind, options.side = options.kind or list(KINDS), options.side or ["pyredis", "redis"]
+    options.kind, options.side = options.kind or list(KINDS), options.side or _DEFAULT_SIDES
     for kind in options.kind:
         if unknown := (options.faults or set()) - FAULTS[kind].keys():
             parser.error(f"{min(unknown)} is none of the {kind} faults: {', '.join(FAULTS[kind])}")
-    if options.kind == ["raft"] and "pyredis" not in options.side:
-        parser.error("only pyredis has Raft groups")
+    if not make_plans(options):
+        parser.error("only pyredis has Raft groups, and only Sentinel has the side coordinated")
+    if options.modules and any("redis" in SIDES[side] for side in options.side):
+        parser.error("this build of Redis has no modules; select sides without it")
     if options.seconds <= 0:
         parser.error("--seconds must be positive")
-    if sys.platform != "linux" or os.geteuid() or not shutil.which("ip"):
-        parser.error("this needs Linux, root and iproute2")
     return options
 
 
 def main() -> int:
     """Run the command line, and return the exit status."""
     options = parse()
+    if sys.platform != "linux" or os.geteuid() or not shutil.which("ip"):
+        sys.exit("This needs Linux, root and iproute2.")
     redis_server()  # installs it, which a run cannot do without a network
-    plans = [
-        Plan(
-            *(kind, side, seed, options.seconds),
-            sorted(options.faults or FAULTS[kind]),
-            *(options.timeout, "none" if side == "redis" else options.extensions),
-            checks_history=options.history and kind == "sentinel",
-        )
-        for kind, seed, side in itertools.product(options.kind, options.seeds, options.side)
-        if kind != "raft" or side == "pyredis"
-    ]
+    plans = make_plans(options)
     root = (options.keep or Path(tempfile.mkdtemp(prefix="pyredis-nemesis-"))).resolve()
     columns: dict[str, list[Result]] = {}
     runs = []
     with ThreadPoolExecutor(options.jobs) as pool:
         for plan, result in zip(plans, pool.map(partial(carry_out, root), plans), strict=True):
             report(plan, result, options.verbose)
-            columns.setdefault(f"{plan.kind}, {plan.side}", []).append(result)
+            columns.setdefault(plan.title, []).append(result)
             runs.append((plan, result))
     print_table(columns)
     failed = count_failed(runs)

@@ -41,7 +41,6 @@ class Server(local.Member):
     def __init__(self, network: Network, node: local.NodeSpec, folder: Path) -> None:
         super().__init__(node, folder, start_new_session=True)
         self.command += ["--sentinel"] if node.is_sentinel else []
-        self.is_pyredis = node.program[0] == local.PYREDIS[0]
         self._network = network
         self._exits: list[str] = []
 

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from compat.nemesis.cluster import ClusterDeployment
 from compat.nemesis.deployment import PORT, TAGS, Deployment, Roles, Server
+from compat.nemesis.sentinel import SentinelDeployment
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
@@ -222,11 +223,10 @@ def _force_sentinel(deployment: Deployment, roles: Roles, rng: Random) -> None:
 
 
 @_fault("planned-switch", "sentinel")
-def _ask_sentinel(deployment: Deployment, roles: Roles, rng: Random) -> None:
-    """Redis has no COORDINATED, so its operator has to force the switch."""
+def _ask_sentinel(deployment: SentinelDeployment, roles: Roles, rng: Random) -> None:
+    """Without an option, this is a forced switch too: Redis' Sentinel has no other kind."""
     sentinel = rng.choice(deployment.group.sentinels)
-    mode = ["COORDINATED"] if sentinel.is_pyredis else []
-    sentinel.ask("SENTINEL", "FAILOVER", local.GROUP_NAME, *mode)
+    sentinel.ask("SENTINEL", "FAILOVER", local.GROUP_NAME, *deployment.switch_options)
 
 
 @_fault("planned-switch", "raft")

@@ -27,13 +27,18 @@ from compat.nemesis.faults import FAULTS, Episode, schedule
 from compat.nemesis.history import Historians
 from compat.nemesis.raft import RaftDeployment
 from compat.nemesis.result import OUTSIDE, Period, Result, judge, missing
-from compat.nemesis.sentinel import SentinelDeployment
+from compat.nemesis.sentinel import CoordinatedDeployment, SentinelDeployment
 from compat.nemesis.workload import Key, Writer
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
 
 KINDS = {"sentinel": SentinelDeployment, "cluster": ClusterDeployment, "raft": RaftDeployment}
-SIDES = {"pyredis": ["pyredis"], "redis": ["redis"], "mixed": ["redis", "pyredis"]}
+SIDES = {
+    "pyredis": ["pyredis"],
+    "redis": ["redis"],
+    "mixed": ["redis", "pyredis"],
+    "coordinated": ["pyredis"],
+}
 """The programs that the processes of a deployment run in turn."""
 _CONVERGENCE_S = 60
 
@@ -50,14 +55,35 @@ class Plan:
     timeout_ms: int  # down-after-milliseconds, cluster-node-timeout or raft-election-timeout
     extensions: str
     checks_history: bool = False  # even if the deployment does not promise to pass
+    uses_modules: bool = False  # the clients also write JSON and time series
+
+    @property
+    def title(self) -> str:
+        """The heading of its column, which names all that the run has and Redis lacks."""
+        is_coordinated = self.side == "coordinated"
+        extras = {
+            "COORDINATED": is_coordinated,
+            f"ha-extensions {self.extensions}": self.extensions != "none",
+            "modules": self.uses_modules,
+        }
+        title = f"{self.kind}, {'pyredis' if is_coordinated else self.side}"
+        used = ", ".join(name for name, is_used in extras.items() if is_used)
+        return f"{title} with {used}" if used else title
+
+
+def prepare(plan: Plan, folder: Path) -> Deployment:
+    """Return the deployment of a plan, not started yet, with the servers' files in ``folder``."""
+    programs = [local.PYREDIS if e == "pyredis" else (redis_server(),) for e in SIDES[plan.side]]
+    directives = [] if plan.extensions == "none" else [f"ha-extensions {plan.extensions}"]
+    kind = CoordinatedDeployment if plan.side == "coordinated" else KINDS[plan.kind]
+    deployment = kind(programs, directives)
+    deployment.create(folder, plan.timeout_ms, plan.seed)
+    return deployment
 
 
 def run(plan: Plan, folder: Path) -> Result:
     """Carry out a plan, with the servers' files in ``folder``, and leave the logs beside that."""
-    programs = [local.PYREDIS if e == "pyredis" else (redis_server(),) for e in SIDES[plan.side]]
-    directives = [] if plan.extensions == "none" else [f"ha-extensions {plan.extensions}"]
-    deployment = KINDS[plan.kind](programs, directives)
-    deployment.create(folder, plan.timeout_ms, plan.seed)
+    deployment = prepare(plan, folder)
     try:
         with deployment.group:
             result = _test(deployment, plan, folder.parent)
@@ -72,7 +98,7 @@ def run(plan: Plan, folder: Path) -> Result:
 
 
 def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
-    keys = workload.fill(deployment)
+    keys = workload.fill(deployment, plan.uses_modules)
     if why := eventually(lambda: _difference(deployment, keys), _CONVERGENCE_S):
         raise local.StartError(f"Before the first fault: {why}")
     writers = list(_writers(deployment, keys, plan.seed))

@@ -19,6 +19,8 @@ class SentinelDeployment(Deployment):
     """A group under Sentinels, with a quorum of two."""
 
     replicas = 2
+    switch_options: tuple[str, ...] = ()
+    """The options of SENTINEL FAILOVER in a planned switch. Redis has none."""
 
     def create(self, folder: Path, timeout_ms: int, seed: int) -> None:
         """Write the files. In a mixed group, the seed decides which program has two Sentinels."""
@@ -77,3 +79,9 @@ class SentinelDeployment(Deployment):
 
     def rediscover(self, client: redis.Redis) -> None:
         client.connection_pool.disconnect()
+
+
+class CoordinatedDeployment(SentinelDeployment):
+    """The same group, whose operator uses an option of pyredis for planned switches."""
+
+    switch_options = ("COORDINATED",)

@@ -44,6 +44,7 @@ TYPES = {
         "TS.ADD {key} {n} {n}", "TS.RANGE {key} - +", lambda samples: [e[0] for e in samples]
     ),
 }
+_MODULE_TYPES = ("json", "series")  # The build of Redis that we compare with lacks them.
 
 
 class Key(NamedTuple):
@@ -71,21 +72,14 @@ class Write(NamedTuple):
         return self.outcome in ("acknowledged", "confirmed")
 
 
-def fill(deployment: Deployment) -> list[Key]:
-    """Store the ballast, and return the keys to write to: of the types that all servers have."""
-    types = [
-        name
-        for name, each in TYPES.items()
-        if all(
-            server.ask("COMMAND", "INFO", each.add.split()[0])[0] for server in deployment.servers
-        )
-    ]
+def fill(deployment: Deployment, uses_modules: bool) -> list[Key]:
+    """Store the ballast, and return the keys to write to."""
+    types = [name for name in TYPES if uses_modules or name not in _MODULE_TYPES]
     for tag in TAGS:
         primary = deployment.primary(tag)
         primary.ask("MSET", *(word for key in _ballast(tag) for word in (key, "x" * 100)))
-        if "json" in types:
+        if uses_modules:
             primary.ask("JSON.SET", Key(tag, "json"), "$", "[]")
-        if "series" in types:
             series, counts = Key(tag, "series"), Key(tag, "counts")
             primary.ask("TS.CREATE", series)
             primary.ask("TS.CREATE", counts)

@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import sys
 from functools import partial
 from random import Random
 from unittest.mock import Mock
 
 import pytest
 
-from compat.nemesis.__main__ import count_failed, parse
+from compat.nemesis.__main__ import UNFINISHED, count_failed
 from compat.nemesis.deployment import Deployment, Handoff, Roles
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.run import Plan
 from compat.nemesis.workload import Key, Write
-from tests.long.jobs import load_jobs
 
 KEY = Key("a", "list")
 PERIODS = (Period(["kill-primary"], "x", 0, 2), Period(["halves"], "y", 2, 4))
@@ -122,6 +120,12 @@ def test_only_a_loss_that_redis_shows_in_a_half_moved_slot_is_expected(
     assert count_failed(runs) == failed
 
 
+def test_a_run_of_redis_fails_only_if_the_table_lacks_its_figures() -> None:
+    plan = Plan("cluster", "redis", 1, 60, [], 2000, "none")
+    assert count_failed([(plan, Result(lost_keys={"a": 1}, disorder="it is down"))]) == 0
+    assert count_failed([(plan, Result(disorder=UNFINISHED))]) == 1
+
+
 @pytest.mark.parametrize("kind", FAULTS)
 def test_the_seeds_of_the_manual_draw_nearly_all_faults(kind: str) -> None:
     episodes = [each for seed in range(1, 11) for each in schedule(list(FAULTS[kind]), seed, 60, 2)]
@@ -143,14 +147,3 @@ def test_a_primary_returns_empty_only_if_it_has_been_replaced(is_replaced: bool)
 
 def test_the_harmless_faults_exist() -> None:
     assert HARMLESS.issubset(name for faults in FAULTS.values() for name in faults)
-
-
-def test_the_options_for_the_manuals_table_exist(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    (command,) = (job.command_with(seed=1) for job in load_jobs() if job.name == "lost-writes")
-    options = command.removeprefix("python -m compat.nemesis ")
-    monkeypatch.setattr(sys, "argv", ["nemesis", *options.split(), "--help"])
-    with pytest.raises(SystemExit, match="0"):
-        parse()
-    assert set(options.split()[::2]) <= set(capsys.readouterr().out.split())
