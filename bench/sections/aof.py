@@ -57,7 +57,7 @@ def table(targets: tuple[Target, Target], rounds: int, keys: int, core: int) -> 
     with log_of(keys) as folder:
         rows = [[loading_s(target, folder, core) for target in targets] for _ in range(rounds)]
     redis, ours = zip(*rows, strict=True)
-    ratios = [one / other for one, other in rows]
+    ratios = [ours_s / redis_s for redis_s, ours_s in rows]
     figures = {
         "redis s": median(redis),
         "ours s": median(ours),

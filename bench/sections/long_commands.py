@@ -155,7 +155,7 @@ def line(servers: tuple[Server, Server], case: Case, rounds: int, scale: float) 
     figures = {
         "redis CPU ms": median(row[0] for row in rows),
         "ours CPU ms": median(row[2] for row in rows),
-        "CPU ratio": median(row[0] / row[2] for row in rows),
+        "CPU ratio": median(row[2] / row[0] for row in rows),
         "redis holds ms": median(row[1] for row in rows),
         "ours holds ms": median(row[3] for row in rows),
     }
