@@ -140,7 +140,9 @@ def pytest_cpu_ms(library: str, tests: int) -> float:
     """Return the CPU time of a whole pytest process that runs ``typical_suite.py``."""
     # Other plugins would add the same time to both libraries, and so hide the difference.
     variables = {"LIBRARY": library, "TESTS": str(tests), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
-    command = [sys.executable, "-m", "pytest", "-q", "-ppyredis.testing.plugin"]
+    command = [sys.executable, "-m", "pytest", "-q"]
+    if library == "pyredis.testing":  # A user of fakeredis does not have this plugin.
+        command.append("-ppyredis.testing.plugin")
     with tempfile.TemporaryDirectory() as folder:  # away from this project's pytest options
         shutil.copy(Path(__file__).with_name("typical_suite.py"), Path(folder, "test_typical.py"))
         before = os.times()
