@@ -8,7 +8,8 @@ the primary's address and writes to it as soon as it changes. The result is the 
 to the first acknowledged write.
 
 A group of three Sentinels and three nodes then needs several seconds to recover. The trials
-therefore rotate over several Redis and pyredis groups, with only one failover at a time.
+therefore rotate over several Redis and pyredis groups, with only one failover at a time. Redis
+has more groups, since its groups take longer to recover. Each trial begins with a stable group.
 """
 
 import argparse
@@ -143,6 +144,7 @@ def line(title: str, real: list[float], ours: list[float]) -> Line:
     figures = {
         "Redis": median(real),
         "Redis 95 %": p95(real),
+        "Redis max": max(real),
         "ours": median(ours),
         "ours 95 %": p95(ours),
         "ours max": max(ours),
@@ -187,7 +189,8 @@ def run(
             figures = ", ".join(f"{name} {value:.0f}" for name, value in found.figures.items())
             print(f"{found.name}: {figures} ms, n = {options.trials}", file=sys.stderr, flush=True)
     note = "Milliseconds to the first acknowledged write: median and 95 % of all trials"
-    done = Table(title, lines, f"{note}, {options.trials} each.")
+    shared = "Rows with the same fault and timeout share one measurement of Redis."
+    done = Table(title, lines, f"{note}, {options.trials} each. {shared}")
     print(done.render())
     if options.output:
         report.write(options.output, datetime.now(), facts, [done])

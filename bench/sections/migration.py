@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
+from pathlib import Path
 from typing import Final
 
 from bench.report import Line, Table
@@ -63,6 +64,8 @@ def table(targets: Sequence[Target], rounds: int, keys: int, cores: set[int]) ->
     note = (
         f"The keys are in {SLOTS:,} slots. In {rounds} rounds, the ratio of the atomic times was "
         f"{min(ratios):.2f} to {max(ratios):.2f}, with a median of {statistics.median(ratios):.2f}."
+        "\nEach server reports its own write pause and buffer. The buffers are not comparable: "
+        "Redis counts the blocks that it has allocated, and pyredis the bytes that are waiting."
     )
     return Table(title, lines, note)
 
@@ -128,7 +131,9 @@ def _has_trimmed(node: Server) -> bool:
 def _node(program: Target, cores: set[int]) -> Iterator[Server]:
     options = "--cluster-enabled", "yes", "--cluster-port", str(local.free_port())
     with Server(Target(program.name, (*program.command, *options)), min(cores)) as server:
-        os.sched_setaffinity(server.pid, cores)
+        # Each thread has its own affinity, and Redis deletes the moved keys in another thread.
+        for thread in Path(f"/proc/{server.pid}/task").iterdir():
+            os.sched_setaffinity(int(thread.name), cores)
         yield server
 
 

@@ -85,6 +85,8 @@ def table(targets: tuple[Target, Target], keys: int, core: int) -> Table:
     note = (
         f"CPU time in ms, for a pipeline of {BATCH} commands or for a single command. "
         "Linux updates the CPU time of a running process only at timer ticks, "
-        "so a figure can be off by a few ms, and a short batch can show 0."
+        "so a figure can be off by a few ms, and a short batch can show 0.\n"
+        "FLUSHALL ASYNC is not comparable: Redis' figure includes some work of the thread that "
+        "frees the keys, which delays no client, and pyredis frees them after the measured time."
     )
     return Table("The longest batch", [Line(*row) for row in rows.items()], note)
