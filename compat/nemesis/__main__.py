@@ -17,7 +17,7 @@ Asynchronous replication permits lost writes and outages, so these are counted. 
 fails if:
 
 - it loses a write that WAIT has confirmed on all replicas;
-- it loses any write although no fault has hit a primary;
+- it loses any write although no fault or switch has hit a primary;
 - it applies a write twice, or applies a write that it has refused;
 - a process crashes, or the roles and the data do not converge.
 
