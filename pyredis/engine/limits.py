@@ -46,11 +46,16 @@ def put_reply(engine: Engine, session: Session, reply: Any) -> None:
 
 
 def check_output(engine: Engine, session: Session) -> None:
-    """Close a client whose unsent replies exceed the limits of its class."""
+    """Close a client whose unsent replies exceed the limits of its class, or else count them."""
     if session.trusted:
         return  # the primary or the AOF: replies are discarded, and every command must run
+    _enforce_output_limits(engine, session)
+    # This comes second, so that nobody is evicted to make room for replies that are discarded.
     if engine.client_memory.limit_bytes:
         engine.client_memory.update(session)
+
+
+def _enforce_output_limits(engine: Engine, session: Session) -> None:
     kind = session.kind
     if kind == "normal" and session.authenticated and not engine.limits_normal_output:
         return

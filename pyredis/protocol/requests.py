@@ -277,10 +277,11 @@ class RequestReader:
         return max(0, room - 1 - len(buffer) + self._pos)  # one byte is the terminating NUL
 
     def memory_bytes(self, argument_bytes: int) -> int:
-        """Return the memory used by buffered input, given the overhead of a parsed argument."""
-        if not self._buffer and not self._argv:
-            return 0
-        return self.held_bytes + self.free_bytes + argument_bytes * len(self._argv)
+        """Return the memory used by buffered input, given the overhead of a parsed argument.
+
+        Spare capacity does not count, since it depends on the pieces in which the input arrived.
+        """
+        return len(self._buffer) + self._argv_bytes + argument_bytes * len(self._argv)
 
 
 def _parse_length(text: bytes) -> int | None:

@@ -13,6 +13,7 @@ from tests.support.group import Group
 from tests.support.lines import connect, cron, run
 
 MB = 1 << 20
+GET_K = "return redis.call('GET', 'k')"
 
 
 def send_incomplete(client: EngineClient, size_bytes: int) -> None:
@@ -41,6 +42,28 @@ def test_buckets_are_powers_of_two() -> None:
     assert bucket(32_768) == 16
     assert bucket(40_000) == bucket(60_000)
     assert bucket(1 << 40) == bucket(1 << 33) == 33
+
+
+@pytest.mark.parametrize("request_", [("GET", "k"), ("MGET", "k"), ("EVAL", GET_K, 0)])
+def test_nobody_is_evicted_for_a_reply_that_exceeds_the_output_limit(
+    request_: tuple[object, ...],
+) -> None:
+    client = new_client(maxmemory_clients=4 * MB, client_output_buffer_limit=f"normal {MB} 0 0")
+    client("SETRANGE", "k", 3 * MB // 2, "x")
+    bystander = holding(client, 3 * MB)
+    client.tick()
+    client.send(*request_)
+    bystander.tick()
+    assert (client.session.closing, bystander.session.closing) == ("now", "")
+
+
+def test_the_size_of_a_client_does_not_depend_on_how_its_input_was_divided() -> None:
+    client = new_client()
+    at_once, in_pieces = holding(client, MB), holding(client, 0)
+    for _ in range(64):
+        client.engine.feed(in_pieces.session, b"x" * (MB // 64))
+    sizes = at_once.session.memory_bytes(), in_pieces.session.memory_bytes()
+    assert sizes[0] == pytest.approx(sizes[1], rel=0.001)
 
 
 def test_largest_client_is_evicted() -> None:
