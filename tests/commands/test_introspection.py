@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from typing import Any
 
 import pytest
@@ -70,6 +71,19 @@ def test_command_list_filters_commands(both: DifferentialClient, client: EngineC
     for wrong in (["x"], ["FILTERBY"], ["FILTERBY", "MODULE"], ["FILTERBY", "NOPE", "x"],
                   ["FILTERBY", "MODULE", "x", "y"]):  # fmt: skip
         both("COMMAND", "LIST", *wrong)
+
+
+@pytest.mark.parametrize(
+    ("start", "words"), [("SET k v", "GET EX IFEQ NX 1"), ("DELEX k", "IFEQ IFDNE GET 1")]
+)
+def test_a_value_that_looks_like_an_option_gives_the_flags_of_redis(
+    both: DifferentialClient, start: str, words: str
+) -> None:
+    for count in range(4):
+        for options in itertools.product(words.split(), repeat=count):
+            request = "COMMAND", "GETKEYSANDFLAGS", *start.split(), *options
+            [(_, ours)], [(_, theirs)] = both.ours(*request), both.real(*request)
+            assert set(ours) == set(theirs), request
 
 
 def test_getkeys_matches_redis(both: DifferentialClient) -> None:

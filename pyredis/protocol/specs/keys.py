@@ -219,7 +219,8 @@ def _options(spec: Spec, argv: Sequence[bytes], start: int) -> Iterator[tuple[in
 
 
 def _set_keys(spec: Spec, argv: Sequence[bytes]) -> list[KeyArg]:
-    words = {word for _, word in _options(spec, argv, 3)} if len(argv) > 3 else ()
+    # As in Redis, the value of an option counts too, so `IFEQ get` needs the permission to read.
+    words = set(map(bytes.upper, argv[3:])) if len(argv) > 3 else ()
     if b"GET" in words:
         return [KeyArg(1, _CHANGE)]
     return [KeyArg(1, _STORE if _COMPARISONS.isdisjoint(words) else ("RW", "update"))]
