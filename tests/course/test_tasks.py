@@ -65,7 +65,8 @@ def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_the_answers_are_short_and_fit_the_code_that_the_week_has_read(task: str) -> None:
     commands = "\n".join(command(f"docs/tasks/{task}-{each}.txt") for each in ("goal", "guard"))
     [week] = (text for text in sections("docs/assignments.md").values() if commands in text)
-    assert len(titles(task, "Answer")) == len(titles(task, "Too simple")) == 2
+    assert len(titles(task, "Answer")) == 2
+    assert len(titles(task, "Too simple")) >= 2
     for title in titles(task, "Answer"):
         assert 2 <= ANSWERS[task][title].count("\n+") <= 30
         changes = changes_of(task, title)
@@ -101,8 +102,11 @@ def test_an_answer_passes_and_has_the_price(task: str, title: str, clone: Path) 
 def test_a_trivial_answer_fails_the_guard(task: str, title: str, clone: Path) -> None:
     with changed(clone, *changes_of(task, title)):
         printed = failure(clone, f"docs/tasks/{task}-guard.txt")
-    # If no replica is promoted, a check notices that before the guard's expectation is due.
-    assert fails_an_expectation(printed) or "has no new primary" in printed, printed
+    if exception := re.search(r"raises `(\w+)`", ANSWERS[task][title]):
+        assert f"failed: {exception[1]}" in printed, printed
+    else:
+        # If no replica is promoted, a check notices that before the guard's expectation is due.
+        assert fails_an_expectation(printed) or "has no new primary" in printed, printed
 
 
 @pytest.mark.slow
