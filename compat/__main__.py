@@ -101,6 +101,8 @@ class Run:
                 for small in (False, True):
                     self.one(steps, small, f"corpus/{source}", wire=not options.no_wire)
             print(f"corpus: {self.sequences} runs, {self.tester.commands} commands")
+            # Each of these sequences has run twice, so the totals are those of the random ones.
+            self.tester.commands = self.tester.replaced = self.tester.unequal = 0
         entries = command_table().all(with_families=True)
         generator = Generator(entries, options.only, options.skip)
         number = 0
@@ -184,9 +186,15 @@ class Run:
         """Print the totals, and the counts of explained and unexplained differences."""
         tester = self.tester
         spent_s = time.monotonic() - self.started
-        print(f"\n{tester.commands:,} commands compared in {self.sequences:,} sequences, and "
-              f"{tester.checks:,} state comparisons; {spent_s:.0f} s, "
-              f"{tester.commands / spent_s:,.0f} a second, seed {self.options.seed}")  # fmt: skip
+        equal = tester.commands - tester.replaced - tester.unequal
+        print(
+            f"\n{equal:,} of {tester.commands:,} random commands have the reply of Redis; "
+            f"{tester.replaced:,} were not sent, since their effect is undefined or known to differ"
+        )
+        print(
+            f"{self.sequences:,} sequences, and {tester.checks:,} state comparisons; "
+            f"{spent_s:.0f} s, seed {self.options.seed}"
+        )
         print("explained differences:")
         for title, count in tester.explained.most_common():
             print(f"  {count:>8,}  {title}")

@@ -8,6 +8,9 @@ Each project's source distribution is downloaded and gets its own virtual enviro
 once as they are (the outcomes are cached), and once in a copy in which the word ``fakeredis`` is
 replaced by ``pyredis.testing``. The rule: **a test that passes with fakeredis must pass with
 pyredis.testing.** Some tests depend on timing, so those that break the rule are run a second time.
+
+``PROJECTS`` selects the tests, mostly by file. A test counts once, however many parameters it has,
+and as passed only if all of its cases that pass with fakeredis do.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ from typing import Final
 from compat.environments import (
     Outcomes,
     cache,
+    distinct_test,
     own_requirements,
     pytest_outcomes,
     python_environment,
@@ -61,7 +65,7 @@ PROJECTS: Final = (
         ["redis<8", "pytest-asyncio", "opentelemetry-sdk"],
         [
             *("tests/store", "tests/rate_limiter", "tests/asyncio/store"),
-            *("tests/asyncio/rate_limiter", "-k", "redis and not concurrent"),
+            *("tests/asyncio/rate_limiter", "-k", "redis"),
         ],
     ),
     Project(
@@ -153,6 +157,13 @@ def passing_with_fakeredis(project: Project, fresh: bool) -> list[str]:
     return known[key]
 
 
+def share(expected: Sequence[str], broken: Sequence[str]) -> str:
+    """Say how many of the tests with the cases ``expected`` have no case that is ``broken``."""
+    tests = set(map(distinct_test, expected))
+    passed = tests - set(map(distinct_test, broken))
+    return f"{len(passed)} of the {len(tests)} distinct tests that pass with fakeredis"
+
+
 def check(project: Project, fresh: bool) -> bool:
     """Print a project's result; return whether all tests that pass with fakeredis still pass."""
     expected = passing_with_fakeredis(project, fresh)
@@ -162,11 +173,7 @@ def check(project: Project, fresh: bool) -> bool:
         found |= outcomes(project, converted=True, tests=first_failures)
     broken = [test for test in expected if found[test][0] != "passed"]
     edits = f" ({len(project.edits)} more line changed)" if project.edits else ""
-    print(
-        f"{project.name} {project.version}: {len(expected) - len(broken)} of the {len(expected)} "
-        f"tests that pass with fakeredis{edits}",
-        flush=True,
-    )
+    print(f"{project.name} {project.version}: {share(expected, broken)}{edits}", flush=True)
     for test in first_failures:
         print(f"  BROKEN {test}\n    {found[test][1]}" if test in broken else f"  flaky {test}")
     return bool(expected) and not broken

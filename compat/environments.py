@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -29,6 +30,8 @@ INSTALL_S: Final = 900.0
 RUN_S: Final = 3600
 REFERENCE: Final = "8.8.0"
 """The release of Redis that pyredis announces, and with which its replies are compared."""
+
+_FOLDER_OF_A_COPY: Final = re.compile(r"/(?:test_asyncio|asyncio|_async|_sync)/")
 
 Outcomes = dict[str, tuple[str, str]]
 """Maps a test ID to its outcome (``passed``, ``failed`` or ``skipped``) and the reason."""
@@ -134,6 +137,16 @@ def pytest_outcomes(
     lines = record.read_text().splitlines() if record.exists() else []
     record.unlink(missing_ok=True)
     return {name: (outcome, reason) for name, outcome, reason in map(json.loads, lines)}
+
+
+def distinct_test(case: str) -> str:
+    """Return the test to which a pytest ID belongs, so that its variants count once.
+
+    The variants are the cases of its parameters, and its copy for asyncio if that has the same
+    names for its file, class and function.
+    """
+    file, separator, names = case.partition("[")[0].partition("::")
+    return _FOLDER_OF_A_COPY.sub("/", file) + separator + names
 
 
 def installed_reference() -> str | None:

@@ -45,6 +45,8 @@ REPLY_TIMEOUT_S = 1.0
 
 SUBSCRIBE_EVENTS = [b"PSUBSCRIBE", b"__*key*__:*", b"__end"]
 END_CHANNEL = b"__end"
+STAND_IN = [b"PING"]
+"""Is sent in place of a request that cannot be compared."""
 STATISTICS = ("rdb_changes_since_last_save", "keyspace_hits", "keyspace_misses", "expired_keys")
 OPTIONS = {
     "enable-debug-command": "yes",
@@ -125,7 +127,7 @@ class Leader:
         """Run commands as one batch and return the encoded reply of each.
 
         If the client blocks, the remaining commands are not run. Commands whose effect is undefined
-        or known to differ are replaced by PING in ``commands``.
+        or known to differ are replaced by ``STAND_IN`` in ``commands``.
         """
         engine = self.engine
         engine.begin_batch()
@@ -136,7 +138,7 @@ class Leader:
             gone = bool(db.expires) and min(db.expires.values()) <= self.clock.time_ms
             fit = _is_comparable(argv, db.data, engine.config, gone, queued)
             if not fit or (db.waiting and serves(argv, db.waiting)):
-                commands[at] = argv = [b"PING"]
+                commands[at] = argv = STAND_IN
             check = None if queued else claim(argv, db, engine.config, not self.is_dirty)
             self.request = argv
             engine.feed(session, encode_command(argv))

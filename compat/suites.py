@@ -1,4 +1,4 @@
-"""``python -m compat.suites``: run redis-py's whole test suite against Redis 8.8 and pyredis.
+"""``python -m compat.suites``: run redis-py's test suite against Redis 8.8 and pyredis.
 
     python -m compat.suites                     both protocols, on servers and on a cluster
     python -m compat.suites --protocol 3 --kind servers
@@ -10,11 +10,17 @@ The tests come from redis-py's source distribution, and run unchanged in their o
 environment. They expect fixed ports, so each protocol runs in a network namespace of its own, which
 needs Linux, ``unshare`` and ``ip``. For the kind ``servers``, there is a primary with TLS, its
 replica, three Sentinels and a server for the tests of modules. The kind ``cluster`` runs the tests
-of the cluster clients on six nodes. Redis' outcomes are cached, and ours are left beside them.
+of the cluster clients on six nodes, and ``more-cluster`` those in other files that need a cluster.
+Tests that need a cluster with TLS or modules do not run. Redis' outcomes are cached, and ours are
+left beside them.
 
 The rule: **a test that passes on Redis must pass on pyredis.** Some tests depend on timing, so
 those that break the rule are run again on new servers, and are counted apart if they then pass.
 A test that fails in another way than on Redis must be in ``DIFFERENCES``.
+
+A *case* is one run of a test: with one protocol, kind, client and set of parameters. The table
+counts cases. The last line counts each test once, and as passed only if pyredis passes all of its
+cases that Redis passes.
 """
 
 from __future__ import annotations
@@ -28,7 +34,7 @@ import sys
 import tempfile
 import zlib
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -39,6 +45,7 @@ from compat.environments import (
     REFERENCE,
     Outcomes,
     cache,
+    distinct_test,
     own_requirements,
     pytest_outcomes,
     python_environment,
@@ -54,12 +61,13 @@ REQUIREMENTS: Final = (
     "mock opentelemetry-api opentelemetry-sdk opentelemetry-exporter-otlp-proto-http "
     "cryptography pyopenssl requests"
 )
-KINDS: Final = ("servers", "cluster")
+CORE_KINDS: Final = ("servers", "cluster")
+KINDS: Final = (*CORE_KINDS, "more-cluster")
 PROTOCOLS: Final = ("2", "3")
 TEST_S: Final = 30  # the suite's own limit
 
-Counts = dict[str, Counter[str]]
-"""Maps the title of a run to its number of cases for each reason."""
+Runs = dict[str, dict[str, str]]
+"""Maps the title of a run to the reason of each of its cases."""
 
 _PRIMARY, _REPLICA, _OF_MODULES, _TLS = 6379, 6380, 6479, 6666
 _SENTINELS: Final = (26379, 26380, 26381)
@@ -69,6 +77,9 @@ _COMMON: Final = ('save ""', "enable-debug-command yes", "enable-module-command 
 DIFFERENCES: Final = {
     "test_config_get_for_modules": "time series and filters have no directives",
     "test_config_set_for_search_module": "search has only the dialects 1 and 2",
+    "test_get_command_policies_json_debug_without_its_key_stays_keyless": (
+        "COMMAND names the key of JSON.DEBUG, which the suite expects only of Redis 8.10"
+    ),
     "test_info_with_modules": "only INFO search has the fields of search",
     "test_search_query_with_timeout": "forces a timeout with _FT.DEBUG, which pyredis lacks",
     **dict.fromkeys(
@@ -173,9 +184,12 @@ def _issue_certificates(folder: Path) -> None:
 
 def tests_of(kind: str, *, only_core: bool) -> list[str]:
     """Return the pytest arguments that select the tests of a kind."""
+    of_cluster = _files("cluster", "cluster_transaction")
     if kind == "cluster":
-        files = _files("cluster", "cluster_transaction")
-        return ["-m", "not onlynoncluster and not redismod and not ssl", *files]
+        return ["-m", "not onlynoncluster and not redismod and not ssl", *of_cluster]
+    if kind == "more-cluster":
+        ignored = (f"--ignore={file}" for file in of_cluster)
+        return ["-m", "onlycluster and not redismod and not ssl", *ignored, "tests"]
     if only_core:
         files = _files("commands", "sentinel", "sentinel_managed_connection")
         return ["-m", "not onlycluster", *files]
@@ -191,7 +205,7 @@ def _files(*subjects: str) -> list[str]:
 @contextlib.contextmanager
 def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
     """Start new servers of ``program`` for a kind of tests, and yield the URL of the first."""
-    if kind == "cluster":
+    if kind != "servers":
         shards = [(program, program)] * 3
         with local.LocalCluster(shards, node_timeout_ms=15_000, directives=_COMMON) as cluster:
             yield f"redis://localhost:{cluster.servers[0].port}/0"
@@ -242,8 +256,8 @@ def reference_outcomes(
 
 def judge(
     suite: Suite, protocol: str, kind: str, tests: Sequence[str], fresh: bool
-) -> Counter[str]:
-    """Run one kind of tests on both programs, and return the number of cases for each reason.
+) -> dict[str, str]:
+    """Run one kind of tests on both programs, and return the reason of each case.
 
     Prints each case that is broken, flaky or unexplained.
     """
@@ -262,11 +276,20 @@ def judge(
         if reason in (BROKEN, FLAKY, UNEXPLAINED):
             _, message = ours.get(test, ("", "did not run"))
             print(f"  {test} (RESP{protocol}): {reason}\n    {message}", flush=True)
-    return Counter(reasons.values())
+    return reasons
 
 
-def table(counts: Counts) -> str:
+def share(runs: Mapping[str, Mapping[str, str]]) -> str:
+    """Return a line on how many of the tests that pass on Redis pass. Each counts once."""
+    cases = [(distinct_test(case), reason) for run in runs.values() for case, reason in run.items()]
+    wanted = {test for test, reason in cases if reason in (BOTH, FLAKY, BROKEN)}
+    broken = {test for test, reason in cases if reason == BROKEN}
+    return f"{len(wanted - broken):,} of the {len(wanted):,} distinct tests that pass on Redis pass"
+
+
+def table(runs: Runs) -> str:
     """Format the numbers of cases as a Markdown table, with a column for each run."""
+    counts = {title: Counter(run.values()) for title, run in runs.items()}
     lines = [f"| cases that | {' | '.join(counts)} |", "|---|" + "---:|" * len(counts)]
     for reason in REASONS:
         cells = (f"{each[reason]:,}" for each in counts.values())
@@ -274,19 +297,19 @@ def table(counts: Counts) -> str:
     return "\n".join(lines)
 
 
-def judge_protocol(suite: Suite, protocol: str, options: argparse.Namespace) -> Counts:
+def judge_protocol(suite: Suite, protocol: str, options: argparse.Namespace) -> Runs:
     """Run the selected kinds of tests with one protocol. The fixed ports must be free."""
     select = ["-k", options.select] if options.select else []
-    counts = {}
-    for kind in options.kind or KINDS:
+    runs = {}
+    for kind in options.kind or (CORE_KINDS if options.core else KINDS):
         tests = [*tests_of(kind, only_core=options.core), *select]
         title = f"{kind}, RESP{protocol}"
         print(f"{title} ...", flush=True)
-        counts[title] = judge(suite, protocol, kind, tests, options.fresh)
-    return counts
+        runs[title] = judge(suite, protocol, kind, tests, options.fresh)
+    return runs
 
 
-def judge_in_own_networks(protocols: Sequence[str]) -> Counts:
+def judge_in_own_networks(protocols: Sequence[str]) -> Runs:
     """Start this program again for each protocol, in a new network namespace, and join the results.
 
     The tests wait for much of their time, so the protocols run side by side.
@@ -302,13 +325,12 @@ def judge_in_own_networks(protocols: Sequence[str]) -> Counts:
             child = subprocess.Popen([*unshare, *again], start_new_session=True)
             children[protocol] = cleanup.enter_context(child)
             cleanup.callback(child.terminate)
-        counts = {}
+        runs: Runs = {}
         for protocol, child in children.items():
             if child.wait():
                 sys.exit(f"The run with RESP{protocol} ended with status {child.returncode}.")
-            for title, reasons in json.loads((folder / protocol).read_text()).items():
-                counts[title] = Counter(reasons)
-        return counts
+            runs |= json.loads((folder / protocol).read_text())
+        return runs
 
 
 def main() -> int:
@@ -316,7 +338,7 @@ def main() -> int:
     parser = argparse.ArgumentParser("python -m compat.suites", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     parser.add_argument("--protocol", choices=PROTOCOLS, action="append", help="both by default")
-    parser.add_argument("--kind", choices=KINDS, action="append", help="both by default")
+    parser.add_argument("--kind", choices=KINDS, action="append", help="all by default")
     parser.add_argument("--core", action="store_true", help="only commands, Sentinel and cluster")
     parser.add_argument("--select", help="a pytest -k expression")
     parser.add_argument("--fresh", action="store_true", help="run the reference again")
@@ -328,13 +350,12 @@ def main() -> int:
         protocol, file = options.inside
         Path(file).write_text(json.dumps(judge_protocol(suite, protocol, options)))
         return 0
-    counts = judge_in_own_networks(options.protocol or PROTOCOLS)
-    print(f"\nredis-py {VERSION} on Redis {REFERENCE} and on pyredis\n\n{table(counts)}")
-    total = sum(counts.values(), Counter[str]())
-    passed = total[BOTH] + total[FLAKY]
-    print(f"\n{passed:,} of the {passed + total[BROKEN]:,} cases that pass on Redis pass")
-    has_run_all = all(each[BOTH] for each in counts.values())
-    return 1 if total[BROKEN] or total[UNEXPLAINED] or not has_run_all else 0
+    runs = judge_in_own_networks(options.protocol or PROTOCOLS)
+    print(f"\nredis-py {VERSION} on Redis {REFERENCE} and on pyredis\n\n{table(runs)}")
+    print(f"\n{share(runs)}")
+    reasons = {reason for run in runs.values() for reason in run.values()}
+    has_run_all = all(BOTH in run.values() for run in runs.values())
+    return 1 if BROKEN in reasons or UNEXPLAINED in reasons or not has_run_all else 0
 
 
 if __name__ == "__main__":

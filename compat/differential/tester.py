@@ -28,6 +28,7 @@ from compat.differential.sequences import CLIENTS_MAX, Argv, Step, line
 from compat.replies import is_error, parse_all, show
 from compat.servers import (
     END_CHANNEL,
+    STAND_IN,
     STATISTICS,
     Follower,
     Leader,
@@ -118,6 +119,8 @@ class DifferentialTester:
         self.queues: list[list[Argv]] = [[] for _ in range(CLIENTS_MAX)]
         self.explained: Counter[str] = Counter()
         self.commands = 0
+        self.replaced = 0  # those of them for which ``STAND_IN`` was sent
+        self.unequal = 0  # those whose reply differed, or was not read after such a reply
         self.checks = 0
         self.streams = True
 
@@ -197,6 +200,7 @@ class DifferentialTester:
         self._check_consistency(client)
         commands = commands[: len(chunks)]
         self.commands += len(commands)
+        self.replaced += sum(argv is STAND_IN for argv in commands)
         blocked = session.blocked is not None
         if blocked:
             self.waiting[client] = commands[-1]
@@ -245,21 +249,39 @@ class DifferentialTester:
         except NoReplyError:
             pass  # the comparison below finds out which reply is missing
         queue = list(self.queues[client])
-        for argv, chunk in zip(commands, chunks, strict=True):
-            replies = parse_all(chunk)
-            seen = []
-            for got in replies:
-                try:
-                    seen.append(wire.value())
-                except NoReplyError as silence:
-                    raise Difference(follower.name, client, argv, f"(no {silence})", got) from None
-            if seen != replies and len(seen) > 1:
-                seen = undefined.in_order(argv, seen)
-                replies = undefined.in_order(argv, replies)
-            for expected, got in zip(seen, replies, strict=True):
-                if expected != got:
-                    self._compare(follower, client, argv, expected, got, queue)
+        for at, (argv, chunk) in enumerate(zip(commands, chunks, strict=True)):
+            explained_before = self.explained.total()
+            try:
+                self._expect_replies(follower, wire, client, argv, chunk, queue)
+            except (Difference, _EndSequence):
+                self.unequal += sum(each is not STAND_IN for each in commands[at:])
+                raise
+            self.unequal += self.explained.total() > explained_before
             _queue(queue, argv, chunk)
+
+    def _expect_replies(
+        self,
+        follower: Follower,
+        wire: Wire,
+        client: int,
+        argv: Argv,
+        chunk: bytes,
+        queue: list[Argv],
+    ) -> None:
+        """Read a server's replies to one command, and compare them with those in ``chunk``."""
+        replies = parse_all(chunk)
+        seen = []
+        for got in replies:
+            try:
+                seen.append(wire.value())
+            except NoReplyError as silence:
+                raise Difference(follower.name, client, argv, f"(no {silence})", got) from None
+        if seen != replies and len(seen) > 1:
+            seen = undefined.in_order(argv, seen)
+            replies = undefined.in_order(argv, replies)
+        for expected, got in zip(seen, replies, strict=True):
+            if expected != got:
+                self._compare(follower, client, argv, expected, got, queue)
 
     def _compare(
         self,

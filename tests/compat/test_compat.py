@@ -114,6 +114,25 @@ def test_a_difference_is_found(tester: DifferentialTester) -> None:
     assert (found.value.expected, found.value.got) == (b"1", b"2")
 
 
+@pytest.mark.parametrize(
+    ("requests", "replaced", "unequal"),
+    [
+        (["SET a 1", "PING"], 0, 0),
+        (["SET a 1 IFEQ 1 NX", "GET a"], 1, 0),
+        (["OBJECT HELP", "GET a"], 0, 1),
+        (["MULTI", "OBJECT HELP", "XINFO HELP", "EXEC"], 0, 1),
+        # After this difference the data diverge, so the later replies are not compared.
+        (["VADD v VALUES 2 1 2 e", "COPY v w", "GET a", "SET a 1 IFEQ 1 NX"], 1, 2),
+    ],
+)
+def test_an_exempt_command_does_not_count_as_equal(
+    tester: DifferentialTester, requests: list[str], replaced: int, unequal: int
+) -> None:
+    tester.commands = tester.replaced = tester.unequal = 0
+    tester.run(read("\n".join(requests))[0], small=False)
+    assert (tester.commands, tester.replaced, tester.unequal) == (len(requests), replaced, unequal)
+
+
 def test_wrong_propagated_command_is_detected(tester: DifferentialTester) -> None:
     steps = read("SET a 1")[0]
     tester.run(steps, small=False)

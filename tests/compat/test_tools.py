@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import sys
-from collections import Counter
 from pathlib import Path
 
 import pytest
 
-from compat import command_matrix, programs, specs, suites
+from compat import command_matrix, dropin, programs, specs, suites
+from compat.environments import distinct_test
 from pyredis.cluster.server.commands import command_table as cluster_table
 from pyredis.commands.table import command_table
 from pyredis.protocol.specs.releases import VALKEY_ONLY
@@ -51,8 +51,45 @@ def test_a_listed_failure_is_expected_only_if_redis_fails_too(there: str, reason
 
 
 def test_the_table_counts_the_reasons() -> None:
-    lines = suites.table({"RESP2": Counter({suites.BOTH: 3000})}).splitlines()
+    cases = {f"test[{number}]": suites.BOTH for number in range(3000)}
+    lines = suites.table({"RESP2": cases}).splitlines()
     assert lines[2:4] == ["| pass on both | 3,000 |", f"| {suites.FLAKY} | 0 |"]
+
+
+@pytest.mark.parametrize(
+    ("other", "is_same"),
+    [
+        ("tests/test_a.py::Test::test_get[pool]", True),
+        ("tests/test_a.py::Test::test_get[/asyncio/::[1]]", True),
+        ("tests/test_asyncio/test_a.py::Test::test_get[single]", True),
+        ("tests/test_b.py::Test::test_get", False),
+        ("tests/test_a.py::TestOther::test_get", False),
+        ("tests/test_a.py::Test::test_getex", False),
+    ],
+)
+def test_the_variants_of_a_test_are_one_test(other: str, is_same: bool) -> None:
+    assert (distinct_test(other) == distinct_test("tests/test_a.py::Test::test_get")) == is_same
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "share"),
+    [
+        (suites.BOTH, suites.BOTH, "1 of the 1"),
+        (suites.BOTH, suites.FLAKY, "1 of the 1"),
+        (suites.BOTH, suites.SKIPPED, "1 of the 1"),
+        (suites.BOTH, suites.BROKEN, "0 of the 1"),
+        (suites.BROKEN, suites.BOTH, "0 of the 1"),
+        (suites.ONLY_HERE, suites.SAME_FAILURE, "0 of the 0"),
+    ],
+)
+def test_a_test_counts_once_and_must_pass_in_each_run(first: str, second: str, share: str) -> None:
+    runs = {"RESP2": {"a.py::test": first}, "RESP3": {"a.py::test": second}}
+    assert suites.share(runs).startswith(f"{share} distinct tests")
+
+
+def test_one_broken_case_fails_a_test_of_another_project() -> None:
+    cases = ["a.py::one[1]", "a.py::one[2]", "a.py::two[1]", "a.py::two[2]"]
+    assert dropin.share(cases, broken=cases[:1]).startswith("1 of the 2 distinct tests")
 
 
 def test_command_names_are_unique() -> None:

@@ -60,6 +60,8 @@ def merged(records: Mapping[str, Record], jobs: Sequence[Job], checkout: Path) -
         else:
             result[job.name] = record.with_log(job, path.with_suffix(".log"))
             print(f"{job.name}: {result[job.name].result} on {record.tree}")
+            if job.name in records and not records[job.name].result.is_success:
+                print("  Its previous run had failed: see REPETITIONS in tests/long/pages.py.")
     return result
 
 

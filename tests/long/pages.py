@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
 from pathlib import Path
+from typing import NamedTuple
 
 from compat import modules, suites
 from compat.nemesis import clients
@@ -14,50 +17,144 @@ from compat.tcl import known as tcl
 from tests.long.jobs import Group, Job, jobs_of
 from tests.long.records import Record, Result, duration
 
-README_ROWS = {
-    "redis-py": "redis-py's test suite (without the tests that Redis fails)",
-    "tcl-replication": "Redis 7.0's Tcl tests of replication",
-    "tcl-sentinel": "Redis 7.0's Tcl tests of Sentinel",
-    "tcl-cluster": "Redis 7.0's Tcl tests of the cluster",
-    "differential": "random commands answered as by Redis, apart from documented differences",
-    "lifetimes": "workloads whose keys expire and are evicted as in Redis",
-    "simulator": "scenarios in which the lab predicts what real Redis does",
-    "test-failovers": "failover tests with the same result under `pyredis.testing` as on Redis",
-    "dropin": "other projects' tests, with pyredis in place of fakeredis",
-}
-_SHARE = re.compile(r"(\d[\d,]*) of (?:the )?(\d[\d,]*)")
+_NUMBER = r"(\d[\d,]*)"
+
+
+class Row(NamedTuple):
+    """A row of the README, which adds up figures from the summaries of its jobs.
+
+    The patterns name the unit that the title speaks of, so a record that counts something else
+    gives no figure. The whole includes the cases that a job exempts.
+    """
+
+    title: str
+    jobs: Sequence[str]
+    part: str
+    whole: str
+
+
+def _row(title: str, jobs: Sequence[str], unit: str) -> Row:
+    """Return a row whose figures have the form "4 of 5 UNIT" or "4 of the 5 UNIT"."""
+    part = rf"{_NUMBER} of (?:the )?[\d,]+ {unit}"
+    return Row(title, jobs, part, rf" of (?:the )?{_NUMBER} {unit}")
+
+
+_TCL_TESTS = "tests that redis-server passes"
+README_ROWS = (
+    _row(
+        "Redis 7.0's Tcl tests of the commands, with expiry, eviction, scripts and ACLs",
+        ["tcl-commands"],
+        _TCL_TESTS,
+    ),
+    _row("Redis 7.0's Tcl tests of RDB and AOF", ["tcl-persistence"], _TCL_TESTS),
+    _row(
+        "Redis 7.0's Tcl tests of replication, Sentinel and the cluster",
+        ["tcl-replication", "tcl-sentinel", "tcl-cluster"],
+        _TCL_TESTS,
+    ),
+    _row(
+        "redis-py's tests, each counted once, without those for modules or a cluster with TLS",
+        ["redis-py"],
+        "distinct tests",
+    ),
+    _row(
+        "random commands with Redis' reply; the others differ in known ways or cannot be compared",
+        ["differential"],
+        "random commands",
+    ),
+    _row(
+        "random workloads whose expiry and eviction are close to those of Redis",
+        ["lifetimes"],
+        "workloads",
+    ),
+    _row(
+        "the lab's scenarios that Redis can run, with nearly the same outcome there",
+        ["simulator"],
+        "scenarios",
+    ),
+    Row(
+        "failover tests that always end under `pyredis.testing` as on Redis; the others are races",
+        ["test-failovers"],
+        part=rf"{_NUMBER} of the \d+ cases that always",
+        whole=rf"^{_NUMBER} cases, ",
+    ),
+    _row(
+        "selected tests of six projects, with pyredis in place of fakeredis, each counted once",
+        ["dropin"],
+        "distinct tests",
+    ),
+)
+_README_NOTE = "Of other projects' tests, only those count that pass with Redis, or with fakeredis."
 OWN_PAGES = {"lost-writes": "docs/failover.md"}
 """The jobs whose figures are on another page than the evidence."""
 
-REPETITIONS = {
-    ("sustained", "ab0e4bf4"): (
-        "Beside 600 clients, a PING took 2.0 s, where the limit was 1.9 s. The check was changed: "
-        "it now compares that with the longest turn of these clients, instead of their mean turn."
-    ),
-    ("campaign-cluster", "c5098059"): (
-        "Two seeds failed a check with behavior that Redis also shows. The checks now accept it."
-    ),
-    ("campaign-sentinel", "00fa80fc"): (
-        "One scenario sent SENTINEL SET before MONITOR had finished. Its generator was corrected."
-    ),
-    ("harm-sentinel", "00fa80fc"): (
-        "A check demanded that a Sentinel remember a replica that a power loss had kept it from "
-        "saving. The check was corrected."
-    ),
-    ("lost-writes", "c5098059"): (
-        "A primary restarted with an erased disk before a failover, and both pyredis and Redis "
-        "lost confirmed writes. The job now erases a primary only after it has been replaced."
-    ),
-    ("test-failovers", "25e1fa2f"): (
-        "In one run, a cluster client's retries outlasted the outage, but not on Redis. Other "
-        "clients slow such retries down, more so on pyredis, so they now use another cluster."
-    ),
-    ("mocks", "c576f6c3"): "On a busy machine, 1 of 1,470 results differed from that of Redis.",
-    ("switching", "86072968"): "The source of one suite could not be downloaded.",
-}
-"""What went wrong in the first run, for each job and commit that passed only when repeated.
 
-An entry is shown only while the job's current result is from that commit.
+class Attempt(StrEnum):
+    """When a job has passed. If both the product and the check were changed, the latter counts."""
+
+    FIRST = "at once"
+    UNCHANGED = "when repeated unchanged"
+    REPAIRED = "after a repair of pyredis"
+    CHECK_CHANGED = "after a change to the check"
+
+
+class Repetition(NamedTuple):
+    """Why a job needed another attempt, and what happened in between."""
+
+    attempt: Attempt
+    story: str
+
+
+REPETITIONS = {
+    ("sustained", "ab0e4bf4"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "Beside 600 clients, a PING took 2.0 s, where the limit was 1.9 s. The limit now depends "
+        "on the longest turn of these clients, instead of their mean turn.",
+    ),
+    ("campaign-cluster", "c5098059"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "Two seeds failed. One check judged an ADDSLOTS in a transaction before it had any effect. "
+        "The other took a cluster for recovered while a node was blocked in MIGRATE.",
+    ),
+    ("campaign-sentinel", "00fa80fc"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "One scenario sent SENTINEL SET before MONITOR had finished. Its generator now waits.",
+    ),
+    ("harm-sentinel", "00fa80fc"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "With one seed, `best-copy` let a running primary lose all its keys; pyredis was repaired. "
+        "With another, a check demanded that a Sentinel remember a replica that a power loss had "
+        "kept it from saving; it no longer does.",
+    ),
+    ("harm-cluster", "c18f8778"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "The job timed out, and three seeds had failed. With one, a delayed claim deleted the only "
+        "copy of a slot's keys; pyredis was repaired. For the second, the lab learned another "
+        "cause of a loss. For the third, the search for the same harm without extensions now also "
+        "shortens an interval by 50 ms.",
+    ),
+    ("lost-writes", "c5098059"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "A primary restarted with an erased disk before a failover, and both pyredis and Redis "
+        "lost confirmed writes. The job now erases a primary only after it has been replaced.",
+    ),
+    ("test-failovers", "25e1fa2f"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "In one run, a cluster client's retries outlasted the outage, but not on Redis. Other "
+        "clients slow such retries down, more so on pyredis, so they now use another cluster. The "
+        "six cases with a lock were exempted after an earlier failure.",
+    ),
+    ("mocks", "c576f6c3"): Repetition(
+        Attempt.UNCHANGED, "On a busy machine, 1 of 1,470 results differed from that of Redis."
+    ),
+    ("switching", "86072968"): Repetition(
+        Attempt.UNCHANGED, "The source of one suite could not be downloaded."
+    ),
+}
+"""Each job and commit whose result follows a failure: of its previous run, or of the same seeds.
+
+An entry is shown only while the job's current result is from that commit. The check of a job
+includes its harness, its inputs, its limits and its exemptions.
 """
 
 
@@ -93,56 +190,68 @@ def with_part(page: str, name: str, content: str) -> str:
 
 
 def readme_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
-    """Return one figure for each of the main jobs, and the totals of all checks."""
-    rows = [[title, _at_a_glance(records.get(name))] for name, title in README_ROWS.items()]
-    table = _table(["what is tested", "result of pyredis"], rows)
+    """Return the main figures, and the totals of all checks."""
+    rows = [[row.title, row_figure(row, records)] for row in README_ROWS]
+    table = _table(["what is counted", "result of pyredis"], rows)
     link = "[the evidence page](docs/evidence.md) lists them, with the known failures they allow"
-    return f"{table}\n\n{totals(jobs, records)}; {link}."
+    return f"{table}\n\n{_README_NOTE}\n{totals(jobs, records)}; {link}."
 
 
-def _at_a_glance(record: Record | None) -> str:
-    """Return the sum of a record's figures of the form "4 of 5", or else its first number."""
-    if record is None:
+def row_figure(row: Row, records: Mapping[str, Record]) -> str:
+    """Return a row's figure, such as "4 of 5". There is none unless each job has given its own."""
+    if not all(name in records for name in row.jobs):
         return Result.NOT_RUN
-    text = " ".join(each for each in record.summary if not _is_block(each))
-    figure = text.partition(" ")[0]
-    if shares := _SHARE.findall(text):
-        part, whole = (
-            sum(int(n.replace(",", "")) for n in column) for column in zip(*shares, strict=True)
-        )
-        figure = f"{part:,} of {whole:,}"
-    return figure if record.result.is_success else f"{figure} ({_result(record)})".strip()
+    runs = [records[name] for name in row.jobs]
+    parts = [_numbers(row.part, run) for run in runs]
+    wholes = [_numbers(row.whole, run) for run in runs]
+    figure = "not counted"
+    if all(parts) and all(wholes):
+        figure = f"{sum(map(sum, parts)):,} of {sum(map(sum, wholes)):,}"
+    failure = next((run for run in runs if not run.result.is_success), None)
+    return f"{figure} ({_result(failure)})" if failure else figure
+
+
+def _numbers(pattern: str, record: Record) -> list[int]:
+    found = re.findall(pattern, "\n".join(record.summary), re.MULTILINE)
+    return [int(number.replace(",", "")) for number in found]
 
 
 def totals(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
-    """Return a sentence, without its period, on how many jobs passed and what the others did."""
+    """Return a sentence, without its period, on when the jobs passed and what the others did."""
     checks = [job.name for job in jobs if job.is_check]
     runs = {name: records[name] for name in checks if name in records}
-    passed = [name for name, run in runs.items() if run.result is Result.PASSED]
-    text = f"Of the project's {len(checks)} long-running test programs, {len(passed)} passed"
-    if repeated := sum(bool(_first_attempt(name, runs[name])) for name in passed):
-        text += f" ({repeated} of them only when repeated)"
-    if failed := len(runs) - len(passed):
-        text += f" and **{failed} failed**"
+    attempts = Counter(
+        repetition.attempt if (repetition := _repetition(name, run)) else Attempt.FIRST
+        for name, run in runs.items()
+        if run.result is Result.PASSED
+    )
+    counts = [f"{attempts[Attempt.FIRST]} passed {Attempt.FIRST}"]
+    counts += [f"{attempts[each]} {each}" for each in list(Attempt)[1:] if attempts[each]]
+    if failed := len(runs) - attempts.total():
+        counts.append(f"**{failed} failed**")
     if missing := len(checks) - len(runs):
-        text += f", while {missing} did not run"
-    return text
+        counts.append(f"{missing} did not run")
+    if len(counts) > 1:
+        counts[-1] = f"and {counts[-1]}"
+    return f"Of the project's {len(checks)} long-running test programs, {', '.join(counts)}"
 
 
 def repetition_table(records: Mapping[str, Record]) -> str:
-    """Return a row for each current result that has needed more than one attempt."""
+    """Return a row for each job that has passed, but not at the first attempt."""
     rows = [
-        [name, _origin(record), failure]
+        [name, _origin(record), repetition.attempt, repetition.story]
         for name, record in records.items()
-        if (failure := _first_attempt(name, record))
+        if (repetition := _repetition(name, record))
     ]
-    return _table(["job", "commit", "the first attempt"], sorted(rows)) if rows else "None."
+    return _table(["job", "commit", "passed", "what happened"], sorted(rows)) if rows else "None."
 
 
-def _first_attempt(name: str, record: Record) -> str:
-    """Return how a job, or a test within it, had failed before this result; "" if none had."""
-    within = f"[Some of its tests](#{name}) failed." if record.retries else ""
-    return REPETITIONS.get((name, str(record.tree)), within)
+def _repetition(name: str, record: Record) -> Repetition | None:
+    """Return how a job that has passed, or a test within it, had failed before."""
+    if record.result is not Result.PASSED:
+        return None
+    within = Repetition(Attempt.UNCHANGED, f"[Some of its tests](#{name}) failed at first.")
+    return REPETITIONS.get((name, str(record.tree)), within if record.retries else None)
 
 
 def group_section(group: Group, records: Mapping[str, Record]) -> str:
@@ -162,6 +271,8 @@ def job_table(jobs: Sequence[Job], records: Mapping[str, Record]) -> str:
             rows.append([job.name, job.protects, Result.NOT_RUN, "", "", "", ""])
             continue
         result = _result(record)
+        if repetition := _repetition(job.name, record):
+            result += f" [{repetition.attempt}](#repeated-jobs)"
         if job.name not in OWN_PAGES and _has_section(record):
             result += f": [figures](#{job.name})"
         elif job.name not in OWN_PAGES and record.summary:

@@ -15,7 +15,8 @@ def test_the_generated_pages_are_current() -> None:
 
 
 def test_the_pages_show_jobs_that_have_figures() -> None:
-    assert {*README_ROWS, *OWN_PAGES} <= {job.name for job in load_jobs() if job.summary}
+    shown = {name for row in README_ROWS for name in row.jobs} | set(OWN_PAGES)
+    assert shown <= {job.name for job in load_jobs() if job.summary}
 
 
 def test_each_own_page_has_a_place_for_its_job() -> None:
