@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
     from pyredis.protocol.specs.registry import Entry
     from pyredis.scripting.manager import Scripting
-    from pyredis.scripting.run import ScriptRun
 
 
 class CompatibilitySampler:
@@ -32,7 +31,7 @@ class CompatibilitySampler:
     def __init__(self, engine: Engine, scripting: Scripting) -> None:
         self._engine = engine
         self._scripting = scripting
-        self._counted_run: ScriptRun | None = None  # a script counts once
+        self._is_counted = False  # the client's request, which may be a script, has crossed slots
         if not engine.config.cluster_enabled:
             self._apply_settings()
             engine.config.subscribe(("cluster-compatibility-sample-ratio",), self._apply_settings)
@@ -46,8 +45,12 @@ class CompatibilitySampler:
         stats = engine.stats
         if name == "SWAPDB" or any(db != 0 for _, db in named_databases(name, argv)):
             stats.cluster_incompatible_ops += 1
+        if not session.in_script:
+            self._is_counted = False
         if engine.rng.random() * 100 < engine.config.cluster_compatibility_sample_ratio:
-            if self._crosses_slots(session, entry, argv):
+            # A script counts once, however many of its keys and commands cross slots.
+            if not self._is_counted and self._crosses_slots(session, entry, argv):
+                self._is_counted = True
                 stats.cluster_incompatible_ops += 1
             if name in ("SORT", "SORT_RO"):
                 stats.cluster_incompatible_ops += len(list(cross_slot_sort_options(*argv[1:])))
@@ -56,11 +59,8 @@ class CompatibilitySampler:
         requests = requests_of(session, entry, argv)
         keys = [key for each, words in requests for key in each.keys(words)]
         run = self._scripting.run if session.in_script else None
-        if run is not None and run is not self._counted_run and run.one_slot and keys:
+        if run is not None and run.one_slot and keys:
             if run.first_key is None:
                 run.first_key = keys[0]
             keys.append(run.first_key)
-        is_crossing = len(set(map(slot_of, keys))) > 1
-        if is_crossing:
-            self._counted_run = run
-        return is_crossing
+        return len(set(map(slot_of, keys))) > 1

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import itertools
 import shlex
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
 from pyredis.protocol.client.info import parse_info
-from tests.support import EngineClient, new_client
+from tests.support import DifferentialClient, EngineClient, new_client
 
 COUNTS = {
     "MGET a b": 1,
@@ -27,7 +30,7 @@ COUNTS = {
 }
 
 
-def counted(client: EngineClient) -> int:
+def counted(client: Callable[..., Any]) -> int:
     return int(parse_info(client("INFO", "stats"))["cluster_incompatible_ops"])
 
 
@@ -37,6 +40,19 @@ def test_requests_that_a_cluster_refuses_are_counted(requests: str) -> None:
     for request in requests.split(";"):
         client(*shlex.split(request))
     assert counted(client) == COUNTS[requests]
+
+
+@pytest.mark.parametrize("shebang", ["", "#!lua\n", "#!lua flags=allow-cross-slot-keys\n"])
+def test_a_script_is_counted_as_by_redis(both: DifferentialClient, shebang: str) -> None:
+    both("CONFIG", "SET", "cluster-compatibility-sample-ratio", 100)
+    key_lists = [], ["a"], ["b"], ["a", "b"]
+    for declared, first, second in itertools.product(key_lists, key_lists[1:], key_lists[1:]):
+        calls = [f"redis.call('MGET', {', '.join(map(repr, keys))})" for keys in (first, second)]
+        request = "EVAL", shebang + " ".join(calls), len(declared), *declared
+        both("CONFIG", "RESETSTAT")
+        both(*request)
+        assert counted(both.ours) == counted(both.real), request
+    both("CONFIG", "SET", "cluster-compatibility-sample-ratio", 0)
 
 
 def test_the_ratio_is_a_percentage_and_zero_removes_the_check(client: EngineClient) -> None:
