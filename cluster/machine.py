@@ -9,7 +9,7 @@
 ``perform`` first writes ``machine.take_persist()``, and only then sends anything.
 
 ``now_ms`` comes from a monotonic clock. Timers run only in a ``Tick``, which a driver delivers
-after all messages that have arrived, however late it is.
+after all messages that had arrived when its batch began, however late that is.
 
 Client commands call the functions of ``server/admin.py``, ``server/status.py`` and
 ``rules/redirects.py``. These can produce actions too, which must be performed before the reply is

@@ -16,7 +16,8 @@ disk before another node learns of it, unless the write fails: see ``Persist``. 
 the link actions that precede a ``Persist`` before it writes (``send_now``).
 
 A batch delivers all link events first, and then at most one ``Tick``. So a state machine that
-checks its timeouts only at a ``Tick`` never acts on one whose answer has already arrived.
+checks its timeouts only at a ``Tick`` never acts on one whose answer had arrived when the batch
+began.
 
 A *link* is an outbound connection, identified by a number that the state machine chooses. Each
 component has its own driver, so different state machines may use the same numbers. A lost link

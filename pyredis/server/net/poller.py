@@ -31,6 +31,7 @@ class BatchScheduler:
         self._loop = loop
         self._run_batch = run_batch
         self._overdue_s = -inf  # the loop's time by which the scheduled batch should have begun
+        self._next_number = 0  # of the batch that begins next
 
     def request(self) -> None:
         """Schedule a batch, unless one is scheduled."""
@@ -39,7 +40,7 @@ class BatchScheduler:
         now_s = self._loop.time()
         if now_s > self._overdue_s:
             # With ``call_soon``, asyncio would report each socket once more after it has been read.
-            self._loop.call_later(0, self._begin)
+            self._loop.call_later(0, self._begin, self._next_number)
             self._overdue_s = now_s + _OVERDUE_S
 
     def request_after_poll(self) -> None:
@@ -47,7 +48,12 @@ class BatchScheduler:
         # uvloop runs the callbacks that a timer schedules before it polls the sockets again.
         self._loop.call_soon(self.request)
 
-    def _begin(self) -> None:
+    def _begin(self, number: int) -> None:
+        # A batch that was only late has been scheduled twice. The second one would follow without a
+        # poll, and its timers would miss the answers that have arrived during the first.
+        if number != self._next_number:
+            return
+        self._next_number += 1
         self._overdue_s = -inf
         self._run_batch()
 

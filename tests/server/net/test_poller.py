@@ -7,6 +7,7 @@ import contextlib
 import signal
 import socket
 import struct
+import time
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -75,6 +76,31 @@ def test_the_batch_of_a_timer_includes_all_input_that_has_arrived(
         everyone = {(ours.fileno(), READABLE) for ours, _ in sockets}
         assert set(poller.ready()) == everyone
     assert set(batches[0]) == everyone
+
+
+@pytest.mark.parametrize("new_loop", LOOPS.values(), ids=list(LOOPS))
+def test_no_batch_follows_an_overdue_one_without_a_poll(
+    sockets: list[tuple[socket.socket, ...]], new_loop: Callable[[], asyncio.AbstractEventLoop]
+) -> None:
+    ours, theirs = sockets[0]
+    batches: list[Ready] = []
+
+    def run_batch() -> None:
+        batches.append(poller.take())
+        if len(batches) == 1:
+            theirs.send(b"x")  # An answer arrives while this batch runs.
+        else:
+            loop.stop()
+
+    with contextlib.closing(new_loop()) as loop:
+        scheduler = BatchScheduler(loop, run_batch)
+        poller = Poller(loop, scheduler.request)
+        poller.add(ours.fileno())
+        scheduler.request()
+        time.sleep(0.15)  # The process is preempted, so that its batch seems to be lost.
+        scheduler.request()
+        loop.run_forever()
+    assert batches[:2] == [[], [(ours.fileno(), READABLE)]]
 
 
 @pytest.mark.parametrize("last_input", [b"PING\r\n", b"BLPOP k 0\r\n", b"*2\r\n$3\r\nGET"])
