@@ -1,11 +1,14 @@
 """``python -m compat.tcl``: Redis' own Tcl tests, on redis-server and on pyredis.
 
-    python -m compat.tcl                              all three suites
+    python -m compat.tcl                              all five suites
     python -m compat.tcl --quick                      a few short files
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
     python -m compat.tcl --suite cluster --extensions all
     python -m compat.tcl --source redis-8.6.3         that tree's tests, compared with Redis 8.8
+
+The suites of the commands and of persistence are those of Redis 8.0, and are compared with Redis
+8.8. The others are those of the redis-server on PATH, and are compared with it.
 
 A test that passes on redis-server must pass on pyredis or have a row in ``known.py``. The exit
 status is 0 if that holds, 1 if it does not, and 2 if the tests could not be run.
@@ -18,24 +21,23 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import shutil
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
 from compat.environments import cache, redis_server, reference_command
-from compat.tcl.files import QUICK, SUITES, files_of
-from compat.tcl.known import KNOWN
-from compat.tcl.results import Comparison, Results, compare
-from compat.tcl.runner import Runner, pyredis_command
-from compat.tcl.source import tests_folder
+from compat.tcl.files import QUICK, RECENT, SUITES, files_of
+from compat.tcl.known import KNOWN, OUTDATED
+from compat.tcl.results import Comparison, Results, compare, row_for, tally
+from compat.tcl.runner import Runner, pyredis_subject, redis_subject
+from compat.tcl.source import recent_tests_folder, tests_folder
 from pyredis.tools.console import exit_on_signals
 
 
@@ -59,10 +61,10 @@ class Check:
         results: Results = {}
         for attempt in range(1, self.attempts + 1):
             folder = self.logs / f"{_flat(file)}.redis-{attempt}"
-            results = self.runner.run(file, reference_command(), folder)
-            # A run with failures is not cached: it may be due to load, and it would lower the bar
-            # for all later runs.
-            if not any(results.values()):
+            results = self.runner.run(file, redis_subject(self.runner.programs), folder, OUTDATED)
+            # A run with unexpected failures is not cached: they may be due to load, and would lower
+            # the bar for all later runs.
+            if not _unexpected(file, results):
                 shutil.rmtree(folder)
                 path.write_text(json.dumps(results, indent=1))
                 break
@@ -76,18 +78,18 @@ class Check:
         reference = self.reference(file)
         notes = [
             f"fails on redis-server: {name}: {message}"
-            for name, message in reference.items()
-            if message
+            for name, message in _unexpected(file, reference).items()
         ]
         arguments = [] if self.extensions == "none" else ["--ha-extensions", self.extensions]
         for attempt in range(1, self.attempts + 1):
             folder, start_s = self.logs / f"{_flat(file)}.{attempt}", time.monotonic()
-            ours = self.runner.run(file, pyredis_command(), folder, KNOWN, arguments)
+            ours = self.runner.run(file, pyredis_subject(arguments), folder, KNOWN + OUTDATED)
             comparison = compare(file, reference, ours, KNOWN)
             failures = _failures(comparison)
+            passed, total = tally([comparison])
             print(
-                f"{'FAILED' if failures else 'ok':6} {file}: {comparison.passed} of "
-                f"{comparison.total}, {time.monotonic() - start_s:.0f} s",
+                f"{'FAILED' if failures else 'ok':6} {file}: {passed} of {total}, "
+                f"{time.monotonic() - start_s:.0f} s",
                 *(f"\n         {line}" for line in failures),
                 flush=True,
             )
@@ -103,6 +105,15 @@ def _flat(file: str) -> str:
     return file.replace("/tests/", "-").replace("/", "-")
 
 
+def _unexpected(file: str, reference: Results) -> Results:
+    """Return the failures of redis-server that are not listed as outdated tests."""
+    return {
+        name: message
+        for name, message in reference.items()
+        if message and row_for(file, name, OUTDATED) is None
+    }
+
+
 def _failures(comparison: Comparison) -> list[str]:
     """Return one line for each unexplained failure, and one for all tests not reached."""
     failed = comparison.unexplained
@@ -114,8 +125,7 @@ def _failures(comparison: Comparison) -> list[str]:
 
 def report(suite: str, files: Sequence[tuple[Comparison, list[str]]]) -> str:
     """Return the share of a suite that passed, and every other test with its reason."""
-    passed = sum(comparison.passed for comparison, _ in files)
-    total = sum(comparison.total for comparison, _ in files)
+    passed, total = tally(comparison for comparison, _ in files)
     share = 1000 * passed // max(total, 1) / 10  # rounded down
     lines = [f"{suite}: {passed} of the {total} tests that redis-server passes ({share} %)"]
     for comparison, notes in files:
@@ -152,16 +162,16 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     return options
 
 
-def _select(options: argparse.Namespace, tests: Path) -> dict[str, list[str]]:
+def _select(options: argparse.Namespace, checks: Mapping[str, Check]) -> dict[str, list[str]]:
     """Return the files to run, by suite. Raises FileNotFoundError for a name without a file."""
     endings = tuple(name.removesuffix(".tcl") for name in options.file or [""])
     selected = {
         suite: [
             file
-            for file in files_of(suite, tests)
+            for file in files_of(suite, check.runner.tests)
             if file.endswith(endings) and (file in QUICK or not options.quick)
         ]
-        for suite in options.suite or SUITES
+        for suite, check in checks.items()
     }
     for ending in endings:
         if not any(file.endswith(ending) for files in selected.values() for file in files):
@@ -169,29 +179,39 @@ def _select(options: argparse.Namespace, tests: Path) -> dict[str, list[str]]:
     return {suite: files for suite, files in selected.items() if files}
 
 
-def _reference_version() -> str:
-    """Return the version of redis-server. Raises FileNotFoundError if a program is missing."""
-    for program in ("tclsh", "redis-cli", "redis-benchmark", "ps"):
+def _check(suite: str, options: argparse.Namespace, logs: Path, stop: threading.Event) -> Check:
+    """Return the check of a suite, after installing its tests and its release of Redis.
+
+    Raises OSError or subprocess.SubprocessError if something is missing.
+    """
+    is_recent = options.source or suite in RECENT
+    programs = Path(redis_server() if is_recent else reference_command()[0]).parent
+    for program in ("tclsh", "ps", programs / "redis-cli", programs / "redis-benchmark"):
         if shutil.which(program) is None:
             raise FileNotFoundError(f"{program} is not installed")
-    banner = subprocess.check_output([*reference_command(), "--version"], text=True)
-    return banner.partition(" v=")[2].split()[0]
+    banner = subprocess.check_output([programs / "redis-server", "--version"], text=True)
+    version = banner.partition(" v=")[2].split()[0]
+    if options.source:
+        tests = options.source.resolve() / "tests"
+        origin = tests.parent.name
+    else:
+        tests = recent_tests_folder() if is_recent else tests_folder(version, None)
+        origin = tests.name
+
+    reference_cache = cache() / f"redis-results-{version}-{origin}"
+    if options.fresh:
+        shutil.rmtree(reference_cache, ignore_errors=True)
+    reference_cache.mkdir(exist_ok=True)
+    runner = Runner(tests, programs, options.timeout, stop)
+    return Check(runner, reference_cache, logs, options.attempts, options.extensions)
 
 
-def main(words: Sequence[str] | None = None) -> int:
-    """Run the command line; returns the exit status."""
-    options = _arguments(words)
-    exit_on_signals()
+def _run(options: argparse.Namespace, logs: Path) -> int:
+    """Run the selected files, and print the reports. Returns the exit status."""
+    stop = threading.Event()
     try:
-        if options.source:  # its tests also need the redis-cli of a recent release
-            os.environ["PATH"] = f"{Path(redis_server()).parent}:{os.environ['PATH']}"
-        version = _reference_version()
-        if options.source:
-            tests = options.source.resolve() / "tests"
-            version += f"-{tests.parent.name}"
-        else:
-            tests = tests_folder(version)
-        selected = _select(options, tests)
+        checks = {suite: _check(suite, options, logs, stop) for suite in options.suite or SUITES}
+        selected = _select(options, checks)
     except (OSError, subprocess.SubprocessError) as error:
         print(f"Cannot run Redis' tests: {error}", file=sys.stderr)
         return 2
@@ -200,27 +220,32 @@ def main(words: Sequence[str] | None = None) -> int:
         print(*files, sep="\n")
         return 0
 
-    reference_cache = cache() / f"redis-results-{version}"
-    if options.fresh:
-        shutil.rmtree(reference_cache, ignore_errors=True)
-    reference_cache.mkdir(exist_ok=True)
-    runner = Runner(tests, options.timeout, threading.Event())
-    logs = Path(tempfile.mkdtemp(prefix="tcl-"))
-    check = Check(runner, reference_cache, logs, options.attempts, options.extensions)
-    print(f"{len(files)} files of Redis {version}; logs in {check.logs}", flush=True)
+    print(f"{len(files)} files; logs in {logs}", flush=True)
     pool = ThreadPoolExecutor(options.jobs)
     try:
-        outcomes = dict(zip(files, pool.map(check.file, files), strict=True))
+        runs = {suite: pool.map(checks[suite].file, each) for suite, each in selected.items()}
+        outcomes = {suite: list(run) for suite, run in runs.items()}
     except KeyboardInterrupt:
         return 130
     finally:
-        runner.stop.set()
+        stop.set()
         pool.shutdown(cancel_futures=True)
-        if not any(check.logs.iterdir()):
-            check.logs.rmdir()
-    for suite, each in selected.items():
-        print(f"\n{report(suite, [outcomes[file] for file in each])}")
-    return 1 if any(comparison.unexplained for comparison, _ in outcomes.values()) else 0
+    for suite, each in outcomes.items():
+        print(f"\n{report(suite, each)}")
+    comparisons = [comparison for each in outcomes.values() for comparison, _ in each]
+    return 1 if any(comparison.unexplained for comparison in comparisons) else 0
+
+
+def main(words: Sequence[str] | None = None) -> int:
+    """Run the command line; returns the exit status."""
+    options = _arguments(words)
+    exit_on_signals()
+    logs = Path(tempfile.mkdtemp(prefix="tcl-"))
+    try:
+        return _run(options, logs)
+    finally:
+        if not any(logs.iterdir()):
+            logs.rmdir()
 
 
 if __name__ == "__main__":

@@ -9,6 +9,15 @@ from pathlib import Path
 from typing import Final
 
 SUITES: Final = {
+    "commands": ("unit/type/*", "unit/*"),
+    "persistence": (
+        "integration/aof*",
+        "integration/rdb",
+        "integration/convert-*",
+        "integration/corrupt-dump*",
+        "integration/dismiss-mem",
+        "unit/aofrw",
+    ),
     "sentinel": ("sentinel/tests/*",),
     "cluster": ("cluster/tests/*", "unit/cluster*", "unit/cluster/*"),
     "replication": (
@@ -21,6 +30,21 @@ SUITES: Final = {
     ),
 }
 """The glob patterns of each suite."""
+
+RECENT: Final = ("commands", "persistence")
+"""The suites that come from Redis 8.0, and are compared with the release that pyredis announces.
+
+Those of Redis 7.0 check encodings that have changed since, and lack the expiry of hash fields.
+"""
+
+NOT_COMMANDS: Final = (
+    "unit/aofrw",  # in the suite of persistence
+    "unit/wait",  # in the suite of replication
+    "unit/memefficiency",  # tests the allocator jemalloc and its defragmentation
+    "unit/printver",  # has no tests
+    "unit/tls",  # has tests only if the whole suite uses TLS
+)
+"""The files that match the patterns of the suite ``commands``, but are no part of it."""
 
 QUICK: Final = (
     "sentinel/tests/00-base",
@@ -44,8 +68,9 @@ RANDOMIZED: Final = (
 
 def files_of(suite: str, tests: Path) -> list[str]:
     """Return the names of the files of a suite, given Redis' ``tests`` folder."""
-    return [
+    files = [
         path.relative_to(tests).as_posix().removesuffix(".tcl")
         for pattern in SUITES[suite]
         for path in sorted(tests.glob(f"{pattern}.tcl"))
     ]
+    return [file for file in files if suite != "commands" or file not in NOT_COMMANDS]

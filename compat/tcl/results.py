@@ -1,7 +1,7 @@
 """Parses the output of a test file and compares the results of two servers. No I/O.
 
-Tests are counted as Redis prints them, including the setup steps that each Sentinel and cluster
-file repeats. In the files that choose their steps at random, steps of one kind count as one test.
+Each run of a test is compared, but a suite's total counts each name once (see ``tally``). In the
+files that choose their steps at random, steps of one kind count as one test.
 """
 
 from __future__ import annotations
@@ -66,10 +66,8 @@ class Comparison:
     """The results of pyredis in one file, measured against those of the reference."""
 
     file: str
-    total: int = 0
-    """The number of tests that the reference passes."""
-    passed: int = 0
-    """How many of those pyredis passes."""
+    passes: dict[str, bool]
+    """Tells for each test that the reference passes whether pyredis passes it too."""
     explained: dict[str, str] = field(default_factory=dict)
     """Maps a test that did not pass to the reason from the table of known differences."""
     unexplained: dict[str, str] = field(default_factory=dict)
@@ -78,9 +76,30 @@ class Comparison:
     """The rows of the table whose tests all passed."""
 
 
+def tally(comparisons: Iterable[Comparison]) -> tuple[int, int]:
+    """Return how many different tests pyredis passes, and how many the reference passes.
+
+    A test counts once, and passes only if all of its runs do. The files of Sentinel and the cluster
+    repeat their setup steps, and some tests run in both RESP2 and RESP3.
+    """
+    passes: dict[str, bool] = {}
+    for comparison in comparisons:
+        for name, has_passed in comparison.passes.items():
+            first_run = re.sub(r" \(\d+\)$", "", name)
+            test = first_run if first_run in comparison.passes else name
+            test = re.sub(r"(?i)\bresp ?[23]\b", "RESP", test)
+            passes[test] = passes.get(test, True) and has_passed
+    return sum(passes.values()), len(passes)
+
+
 def pattern(row: Known) -> str:
     """Return a regular expression, valid in Python and Tcl, for a known failure's test names."""
     return "^" + ".*".join(re.escape(part) for part in row.test.split("*")) + "$"
+
+
+def row_for(file: str, name: str, known: Iterable[Known]) -> Known | None:
+    """Return the row that lists a test, or None."""
+    return next((row for row in known if row.file == file and re.match(pattern(row), name)), None)
 
 
 def compare(file: str, reference: Results, ours: Results, known: Iterable[Known]) -> Comparison:
@@ -94,14 +113,14 @@ def compare(file: str, reference: Results, ours: Results, known: Iterable[Known]
         # The file ran to its end, so a test that is missing was not drawn.
         expected = [name for name in expected if name in ours]
     failed = {name: ours.get(name, "not reached") for name in expected if ours.get(name) != PASSED}
-    comparison = Comparison(file, total=len(expected), passed=len(expected) - len(failed))
+    comparison = Comparison(file, {name: name not in failed for name in expected})
     # If the reference passes nothing, the environment is broken and exempts nothing.
     exempt = reference.keys() - {OUTSIDE} if expected else set()
     failed |= {name: message for name, message in ours.items() if message and name not in exempt}
 
     rows = [row for row in known if row.file == file]
     for name, message in failed.items():
-        row = next((row for row in rows if re.match(pattern(row), name)), None)
+        row = row_for(file, name, rows)
         # A test that was not reached says nothing about the difference that the row describes.
         if row is not None and (name in ours or row.skip):
             comparison.explained[name] = row.reason

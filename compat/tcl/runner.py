@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -29,16 +30,35 @@ PORT_COUNT: Final = 200
 # These ports and their cluster bus ports are below Linux' ephemeral ports.
 PORT_RANGES: Final = range(13000, 20000, PORT_COUNT)
 _HELPER_PORTS: Final = 40  # test_helper.tcl listens on one of the 32 ports below its base port
+_DEBUGGER: Final = re.compile(rb"(?m)^ {4}(r script debug sync)$")
 OUTPUT: Final = "output.txt"
 
 
-def pyredis_command() -> list[str]:
-    """Return the command that starts the pyredis of this checkout from any folder."""
+@dataclass(frozen=True)
+class Subject:
+    """The programs that are being tested. The clients are always those of Redis."""
+
+    server: Sequence[str]
+    """The command of redis-server."""
+    check_aof: Sequence[str]
+    """The command of redis-check-aof."""
+    arguments: Sequence[str] = ()
+    """The arguments that follow those that the tests give a server."""
+
+
+def redis_subject(programs: Path) -> Subject:
+    """Return the programs of Redis in a folder."""
+    return Subject([str(programs / "redis-server")], [str(programs / "redis-check-aof")])
+
+
+def pyredis_subject(arguments: Sequence[str] = ()) -> Subject:
+    """Return the programs of this checkout, as commands that work in any folder."""
     # The tests give a server five seconds to start, so its bytecode is always cached.
-    return [
+    command = [
         "env", "-u", "PYTHONDONTWRITEBYTECODE", f"PYTHONPYCACHEPREFIX={cache() / 'bytecode'}",
         f"PYTHONPATH={ROOT}", sys.executable, "-P", "-m", "pyredis",
     ]  # fmt: skip
+    return Subject(command, [*command, "check-aof"], arguments)
 
 
 @dataclass(frozen=True)
@@ -47,25 +67,22 @@ class Runner:
 
     tests: Path
     """Redis' ``tests`` folder."""
+    programs: Path
+    """The folder with the redis-server that pyredis is compared with, and with its clients."""
     timeout_s: float
     """The time limit for one file."""
     stop: threading.Event
     """Setting it ends all runs."""
 
     def run(
-        self,
-        file: str,
-        server: Sequence[str],
-        folder: Path,
-        known: Sequence[Known] = (),
-        arguments: Sequence[str] = (),
+        self, file: str, subject: Subject, folder: Path, known: Sequence[Known] = ()
     ) -> Results:
-        """Run a file in the new folder ``folder``; ``server`` is the command of redis-server.
+        """Run a file in the new folder ``folder``.
 
-        ``arguments`` follow those that the tests give a server. The folder keeps the output of the
-        tests and the logs of the servers. Raises InterruptedError if ``stop`` is set.
+        The folder keeps the output of the tests and the logs of the servers. Raises
+        InterruptedError if ``stop`` is set.
         """
-        self._prepare(folder, f'{shlex.join(server)} "$@" {shlex.join(arguments)}')
+        self._prepare(folder, subject)
         rows = [row for row in known if row.file == file]
         with port_range() as base_port:
             command, variables = _invocation(file, base_port, rows)
@@ -75,18 +92,24 @@ class Runner:
                 path.unlink()
         return parse(file, (folder / OUTPUT).read_text("utf-8", "replace"), status)
 
-    def _prepare(self, folder: Path, server: str) -> None:
+    def _prepare(self, folder: Path, subject: Subject) -> None:
         """Create what the tests expect of Redis' source tree after a build."""
         shutil.copytree(self.tests, folder / "tests")
         for path in (folder / "tests/instances.tcl", folder / "tests/support/util.tcl"):
             with path.open("a") as framework:
                 framework.write("\n" + Path(__file__).with_name(path.name).read_text())
+        # pyredis has no debugger for scripts. One request for it is outside of any test, so its
+        # error would end the file.
+        for path in folder.glob("tests/unit/scripting.tcl"):
+            path.write_bytes(_DEBUGGER.sub(rb"catch {\1}", path.read_bytes()))
         (folder / "src").mkdir()
+        server = f'{shlex.join(subject.server)} "$@" {shlex.join(subject.arguments)}'
         for name, line in {
             "redis-server": server,
             "redis-sentinel": f"{server} --sentinel",
-            "redis-cli": 'redis-cli "$@"',
-            "redis-benchmark": 'redis-benchmark "$@"',
+            "redis-check-aof": f'{shlex.join(subject.check_aof)} "$@"',
+            "redis-cli": f'{shlex.quote(str(self.programs / "redis-cli"))} "$@"',
+            "redis-benchmark": f'{shlex.quote(str(self.programs / "redis-benchmark"))} "$@"',
         }.items():
             # The tests send signals to the PID that they started, hence exec.
             (folder / "src" / name).write_text(f"#!/bin/sh\nexec {line}\n")

@@ -9,12 +9,14 @@ from __future__ import annotations
 import re
 import shutil
 import tempfile
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
 from compat.environments import cache, run
 
 APT_CONFIG: Final = Path("/etc/apt")
+KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 
 def source_entries(text: str) -> str:
@@ -26,38 +28,66 @@ def source_entries(text: str) -> str:
     return re.sub(r"(?mi)^Types:.*$", "Types: deb-src", text)
 
 
-def tests_folder(version: str) -> Path:
+def tests_folder(version: str, release: str | None) -> Path:
     """Return the folder with the tests of Redis ``version``, such as "7.0.15".
 
-    The first call downloads them. Raises FileNotFoundError if apt is missing or offers another
-    version, and subprocess.SubprocessError if the download fails.
+    The first call downloads them from the release of Debian that has the code name ``release``,
+    or with None from this machine's own.
+
+    Raises FileNotFoundError if apt is missing or offers another version, and
+    subprocess.SubprocessError if the download fails.
     """
     folder = cache() / f"redis-tests-{version}"
     if not folder.exists():
         # On the same file system as the cache, so that the folder appears complete or not at all.
         with tempfile.TemporaryDirectory(dir=cache()) as name:
             work = Path(name)
-            _download(work)
+            _download(work, _sources_of(release) if release else _own_sources())
             archives = sorted(work.glob("redis_*.orig.tar.*"))
             if not archives or not archives[0].name.startswith(f"redis_{version}.orig"):
                 offered = ", ".join(archive.name for archive in archives)
-                raise FileNotFoundError(f"redis-server is {version}, but apt offers {offered}")
+                raise FileNotFoundError(f"Redis {version} is needed, but apt offers {offered}")
             run(["tar", "--extract", "--no-same-owner", "--file", archives[0].name], work)
             (work / f"redis-{version}" / "tests").rename(folder)
     return folder
 
 
-def _download(work: Path) -> None:
+def recent_tests_folder() -> Path:
+    """Return the folder with the tests of Redis 8.0, the newest in a stable release of Debian.
+
+    Raises the errors of ``tests_folder``.
+    """
+    return tests_folder("8.0.2", "trixie")
+
+
+def _own_sources() -> dict[str, str]:
+    """Return the source lists for this machine's release, by the names of their files."""
+    paths = [APT_CONFIG / "sources.list", *APT_CONFIG.glob("sources.list.d/*")]
+    texts = {path.name: path.read_text() for path in paths if path.is_file()}
+    # Only the distribution's own archive has a redis package; other vendors may be offline.
+    return {
+        name: source_entries(text)
+        for name, text in texts.items()
+        if re.search(r"/(debian|ubuntu)", text)
+    }
+
+
+def _sources_of(release: str) -> dict[str, str]:
+    """Return the source list for a release of Debian, on the mirror that this machine uses."""
+    mirror = re.search(r"(?m)^[^#\n]*?(\S+/debian)/?(?=\s)", "\n".join(_own_sources().values()))
+    if mirror is None:
+        raise FileNotFoundError("apt has no mirror of Debian, whose packages have Redis' tests")
+    return {"debian.list": f"deb-src [signed-by={KEYRING}] {mirror[1]} {release} main\n"}
+
+
+def _download(work: Path, sources: Mapping[str, str]) -> None:
     """Download the source package into ``work``."""
     if shutil.which("apt-get") is None:
         raise FileNotFoundError("apt-get is not installed; Redis' tests come from a Debian package")
     for name in ("sources", "lists/partial", "cache/archives/partial"):
         (work / name).mkdir(parents=True)
-    for path in [APT_CONFIG / "sources.list", *APT_CONFIG.glob("sources.list.d/*")]:
-        text = path.read_text() if path.is_file() else ""
-        # Only the distribution's own archive has a redis package; other vendors may be offline.
-        if re.search(r"/(debian|ubuntu)", text):
-            (work / "sources" / path.name).write_text(source_entries(text))
+    for name, text in sources.items():
+        (work / "sources" / name).write_text(text)
     settings = {
         "Dir::Etc::SourceList": "/dev/null",
         "Dir::Etc::SourceParts": work / "sources",

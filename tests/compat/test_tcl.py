@@ -11,8 +11,8 @@ import pytest
 
 from compat.tcl.__main__ import report
 from compat.tcl.known import KNOWN, Known
-from compat.tcl.results import OUTSIDE, PASSED, compare, parse
-from compat.tcl.runner import PORT_COUNT, Runner, port_range
+from compat.tcl.results import OUTSIDE, PASSED, compare, parse, tally
+from compat.tcl.runner import PORT_COUNT, Runner, Subject, port_range
 from compat.tcl.source import source_entries
 from tests.support import ROOT
 
@@ -55,18 +55,31 @@ def test_output_is_parsed_and_repeated_names_are_numbered() -> None:
 def test_a_failure_between_tests_fails_the_file(output: str, status: int | None) -> None:
     ours = parse(FILE, f"[ok]: a (1 ms)\n{output}", status)
     comparison = compare(FILE, {"a": PASSED}, ours, [])
-    assert (comparison.passed, list(comparison.unexplained)) == (1, [OUTSIDE])
+    assert (tally([comparison]), list(comparison.unexplained)) == ((1, 1), [OUTSIDE])
 
 
 def test_only_tests_that_the_reference_passes_count() -> None:
     reference = {"a": PASSED, "b": PASSED, "c": PASSED, "d": "too slow"}
     comparison = compare(FILE, reference, {"a": PASSED, "b": "wrong", "d": "wrong"}, [])
-    assert (comparison.passed, comparison.total) == (1, 3)
+    assert tally([comparison]) == (1, 3)
     assert comparison.unexplained == {"b": "wrong", "c": "not reached"}
     text = report("cluster", [(comparison, [])])
     assert "1 of the 3 tests that redis-server passes (33.3 %)" in text
     assert "b: wrong" in text
     assert "1 not reached, the first: c" in text
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), [("setup", "setup (2)"), ("pop in RESP2", "pop in RESP3")]
+)
+@pytest.mark.parametrize(("result", "passed"), [(PASSED, 2), ("wrong", 1)])
+def test_a_test_counts_once_and_passes_only_if_each_of_its_runs_does(
+    first: str, second: str, result: str, passed: int
+) -> None:
+    reference = dict.fromkeys([first, second, "other (2)"], PASSED)
+    one_file = compare(FILE, reference, reference | {second: result}, [])
+    other_file = compare("unit/else", {first: PASSED}, {first: PASSED}, [])
+    assert tally([one_file, other_file]) == (passed, 2)
 
 
 @pytest.mark.parametrize("results", [{"a": "no server"}, {"a": PASSED, OUTSIDE: "abort"}])
@@ -78,7 +91,7 @@ def test_a_known_difference_explains_only_its_own_test_and_does_not_count_as_pas
     reference = dict.fromkeys(["size (a)", "size (b)", "size", "other"], PASSED)
     known = [Known(FILE, "size (*)", "internal"), Known("unit/else", "other", "another file")]
     comparison = compare(FILE, reference, {"size (a)": "x", "size": "x", "other": "x"}, known)
-    assert comparison.passed == 0
+    assert tally([comparison]) == (0, 4)
     assert comparison.explained == {"size (a)": "internal"}
     assert comparison.unexplained == {"size (b)": "not reached", "size": "x", "other": "x"}
 
@@ -98,10 +111,10 @@ def test_random_steps_count_as_one_test_that_fails_if_any_step_fails() -> None:
 def test_a_random_step_may_be_missing_only_if_the_file_ran_to_its_end() -> None:
     reference = {"a": PASSED, "rare": PASSED}
     complete = compare(RANDOM_FILE, reference, {"a": PASSED}, [])
-    assert (complete.total, complete.unexplained) == (1, {})
+    assert (tally([complete]), complete.unexplained) == ((1, 1), {})
     aborted = compare(RANDOM_FILE, reference, {"a": PASSED, OUTSIDE: "abort"}, [])
     assert aborted.unexplained == {"rare": "not reached", OUTSIDE: "abort"}
-    assert compare(RANDOM_FILE, reference, {}, []).passed == 0
+    assert tally([compare(RANDOM_FILE, reference, {}, [])]) == (0, 2)
 
 
 def test_every_known_difference_names_a_test_and_a_reason() -> None:
@@ -145,8 +158,8 @@ def test_a_file_that_hangs_is_ended_with_the_processes_that_it_started(tmp_path:
         (tests / "test_helper.tcl").write_text(
             "puts {[ok]: a (1 ms)}; flush stdout; exec src/redis-server &; after 60000"
         )
-        runner = Runner(tests, 1.0, threading.Event())
-        results = runner.run(FILE, ["tclsh", str(server)], tmp_path / "run")
+        runner = Runner(tests, tmp_path, 1.0, threading.Event())
+        results = runner.run(FILE, Subject(["tclsh", str(server)], []), tmp_path / "run")
         assert results == {"a": PASSED, OUTSIDE: "the file exceeded its time limit"}
         listener.settimeout(10)
         with listener.accept()[0] as connection:
