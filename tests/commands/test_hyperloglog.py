@@ -394,3 +394,9 @@ def test_the_longest_sparse_value_has_two_bytes_for_each_register(
 ) -> None:
     client("SET", "long", with_opcodes(*[0x40, 0] * runs))  # Each XZERO covers one register.
     assert client("PFCOUNT", "long", "missing") == reply
+
+
+def test_simd_is_always_disabled(both: DifferentialClient) -> None:
+    assert both.ours("PFDEBUG", "SIMD", "x") == b"ERR Argument must be ON or OFF"
+    assert both("PFDEBUG", "simd", "off") == both.ours("PFDEBUG", "SIMD", "ON") == b"disabled"
+    both.real("PFDEBUG", "SIMD", "ON")

@@ -180,12 +180,17 @@ def pfdebug(ctx: Context, subcommand: bytes, key: bytes) -> Reply:
 
     GETREG converts the value to dense and returns all registers. DECODE returns the opcodes of a
     sparse value, ENCODING the encoding. TODENSE converts the value and returns 1 if it was sparse.
+    SIMD takes ON or OFF in place of a key, and tells whether vector instructions are used.
     """
+    word = subcommand.upper()
+    if word == b"SIMD":
+        if key.upper() not in (b"ON", b"OFF"):
+            raise Error("ERR Argument must be ON or OFF")
+        return Simple(b"disabled")  # Redis says the same on a processor that has none.
     old = _checked(ctx.db.write(key))
     if old is None:
         raise Error("ERR The specified key does not exist")
     value = editable(ctx.db, key, old)
-    word = subcommand.upper()
     if word == b"GETREG":
         _make_dense(ctx, value, subcommand, key)
         return list(hll.registers(value))
