@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tracemalloc
 
 import pytest
@@ -64,6 +65,16 @@ def test_the_size_of_a_client_does_not_depend_on_how_its_input_was_divided() -> 
         client.engine.feed(in_pieces.session, b"x" * (MB // 64))
     sizes = at_once.session.memory_bytes(), in_pieces.session.memory_bytes()
     assert sizes[0] == pytest.approx(sizes[1], rel=0.001)
+
+
+def test_a_limit_that_is_the_sum_of_the_listed_sizes_evicts_nobody() -> None:
+    client = new_client()
+    other = holding(client, MB)
+    sizes = re.findall(rb"tot-mem=(\d+)", client("CLIENT", "LIST"))
+    client("CLIENT", "NO-EVICT", "ON")
+    client.engine.config.set([("maxmemory-clients", str(sum(map(int, sizes))))])
+    client.tick()
+    assert other.session.closing == ""
 
 
 def test_largest_client_is_evicted() -> None:

@@ -71,7 +71,7 @@ def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None
         f"multi-mem={session.transaction_size().argument_bytes} "
         f"rbs={ready_bytes} rbp={ready_bytes} obl={ready_bytes} oll={session.unsent_pieces} "
         f"omem={session.unsent_bytes} omem-shared=0 omem-unshared=0 "
-        f"tot-mem={session.memory_bytes()} "
+        f"tot-mem={session.memory_bytes() + running_bytes} "
         f"events={'rw' if session.unsent_bytes else 'r'} "
         f"cmd={session.last_command.name if session.last_command else 'NULL'} "
         f"user={'(superuser)' if session.user is None else decode(session.user)} "
