@@ -155,7 +155,7 @@ endif
 test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: make test TIER=ci
 	$(BIN)/python $(PYTEST) --tier=$(TIER) $(ARGS)
 
-test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long jobs, for about two hours; other groups: ARGS=--list
+test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long jobs, for about 2.5 hours; other groups: ARGS=--list
 	@$(BIN)/python -m tests.long $(ARGS)
 
 evidence: $(VENV)/.dev  ## publish the results of test-long in the manual; those of other checkouts: ARGS="FOLDER..."

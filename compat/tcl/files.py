@@ -42,6 +42,7 @@ NOT_COMMANDS: Final = (
     "unit/wait",  # in the suite of replication
     "unit/memefficiency",  # tests the allocator jemalloc and its defragmentation
     "unit/printver",  # has no tests
+    "unit/replybufsize",  # has one test, which Redis 8.8 fails
     "unit/tls",  # has tests only if the whole suite uses TLS
 )
 """The files that match the patterns of the suite ``commands``, but are no part of it."""

@@ -70,12 +70,23 @@ KNOWN: Final[tuple[Known, ...]] = (
         "sets repl-rdb-channel, which pyredis lacks; it always syncs over one connection",
     ),
     Known(
+        "unit/dump",
+        "MIGRATE is caching connections",
+        "expects MIGRATE to keep its connection; pyredis opens one for each request",
+    ),
+    Known(
         "unit/expire",
         "expire scan should skip dictionaries with lot's of empty buckets",
         _TABLES,
     ),
     Known("unit/functions", "FUNCTION - async function flush rebuilds Lua VM *", _LAZY_COUNT),
     Known("unit/info", "errorstats: limit errors will not increase indefinitely", _LAZY_COUNT),
+    Known(
+        "unit/info",
+        "errorstats: failed call within LUA",
+        "expects no slow EVAL in the statistics; pyredis starts Lua at the first script, which "
+        "therefore exceeds the slow log's 10 ms",
+    ),
     Known("unit/info", "memory: database and pubsub overhead and rehashing dict count", _TABLES),
     Known(
         "unit/introspection",
@@ -121,6 +132,11 @@ KNOWN: Final[tuple[Known, ...]] = (
         "expects DEBUG OBJECT to show a compressed list; pyredis does not compress lists in memory",
     ),
     # Persistence
+    Known(
+        "integration/aof",
+        "Allow changing appendonly config while loading from * on startup",
+        "changes appendonly while the server is loading; pyredis refuses that with LOADING",
+    ),
     *_rows(
         "integration/aof-multi-part",
         "expects the replication offsets that Redis 8 adds to the manifest; pyredis ignores them "
@@ -136,11 +152,28 @@ KNOWN: Final[tuple[Known, ...]] = (
         "expects the error twice in the log, since Redis then checks the file again; pyredis "
         "refuses the file too, and logs the error once",
     ),
-    Known(
+    *_rows(
         "integration/corrupt-dump",
-        "corrupt payload: listpack too long entry prev len",
         "expects a wrong back length in a listpack to be refused; pyredis reads only forward, "
         "and writes that length anew",
+        "corrupt payload: listpack too long entry prev len",
+        "corrupt payload: fuzzer findings - stream with bad lpFirst",
+    ),
+    Known(
+        "integration/corrupt-dump",
+        "corrupt payload: fuzzer findings - empty set listpack",
+        "expects a set to be refused whose header counts no members; pyredis counts them itself",
+    ),
+    Known(
+        "integration/corrupt-dump",
+        "corrupt payload: fuzzer findings - set with duplicate elements causes sdiff to hang",
+        "expects a set to keep a member twice; pyredis keeps it once",
+    ),
+    Known(
+        "integration/corrupt-dump",
+        "corrupt payload: fuzzer findings - lpFind invalid access",
+        "expects a corrupt hash to be loaded unchecked; pyredis refuses it",
+        skip=True,
     ),
     *_rows(
         "integration/corrupt-dump",
@@ -210,5 +243,4 @@ OUTDATED: Final[tuple[Known, ...]] = (
     ),
     *_rows("unit/introspection", _FIELDS, "CLIENT LIST", "CLIENT INFO"),
     Known("unit/maxmemory", "With*maxmemory*integers are *shared", _SHARED),
-    Known("unit/replybufsize", "verify reply buffer limits", "expects a reply buffer to grow"),
 )

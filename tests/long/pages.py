@@ -42,11 +42,11 @@ def _row(title: str, jobs: Sequence[str], unit: str) -> Row:
 _TCL_TESTS = "tests that redis-server passes"
 README_ROWS = (
     _row(
-        "Redis 7.0's Tcl tests of the commands, with expiry, eviction, scripts and ACLs",
+        "Redis 8.0's Tcl tests of the commands, with expiry, eviction, scripts and ACLs",
         ["tcl-commands"],
         _TCL_TESTS,
     ),
-    _row("Redis 7.0's Tcl tests of RDB and AOF", ["tcl-persistence"], _TCL_TESTS),
+    _row("Redis 8.0's Tcl tests of RDB and AOF", ["tcl-persistence"], _TCL_TESTS),
     _row(
         "Redis 7.0's Tcl tests of replication, Sentinel and the cluster",
         ["tcl-replication", "tcl-sentinel", "tcl-cluster"],
