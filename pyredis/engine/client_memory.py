@@ -5,7 +5,7 @@ active, and about once per second in any case; a running total is kept. This hap
 ``maxmemory`` or ``maxmemory-clients`` is set. Subscriptions, watched keys and tracked prefixes
 count from the command that adds them, and an open transaction after each input. A large request
 counts toward its client until it has run. Output that was sent at the end of a batch no longer
-counts.
+counts, and neither do the first 16 kB of a client's replies in the running batch.
 
 ``maxmemory-clients`` limits the total, in bytes or as a percentage of maxmemory. Replies then count
 at once, too. After a command that has reached the limit, clients are disconnected, largest first,

@@ -77,6 +77,17 @@ def test_a_limit_that_is_the_sum_of_the_listed_sizes_evicts_nobody() -> None:
     assert other.session.closing == ""
 
 
+@pytest.mark.parametrize(("reply_bytes", "closing"), [(15_000, ""), (18_000, "now")])
+def test_only_a_long_reply_evicts_another_client(reply_bytes: int, closing: str) -> None:
+    client = new_client(maxmemory_clients=4 * MB)
+    client("SETRANGE", "k", reply_bytes, "x")
+    bystander = holding(client, MB)
+    limit_bytes = client.engine.client_memory.measure_all() + 100
+    client("CONFIG", "SET", "maxmemory-clients", limit_bytes)
+    client("GET", "k")
+    assert bystander.session.closing == closing
+
+
 def test_largest_client_is_evicted() -> None:
     client = new_client()
     lines: list[str] = []

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIP = range(4)
 _LIST_BYTES: Final = 56  # of ``out`` without its items
 _QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wait queue
+_REPLY_BUFFER_BYTES: Final = 16 * 1024  # the buffer that Redis reserves for a client's replies
 
 
 @dataclass(slots=True)
@@ -285,7 +286,9 @@ class Session:
         if self.name or self.lib_name or self.lib_ver:
             total += len(self.name) + len(self.lib_name) + len(self.lib_ver)
         if self.out:
-            total += self.output_bytes() + OBJECT_BYTES * len(self.out)
+            # Redis puts short replies in a buffer that exists already, so they evict nobody.
+            ready_bytes = self.output_bytes() + OBJECT_BYTES * len(self.out)
+            total += max(0, ready_bytes - _REPLY_BUFFER_BYTES)
         if self.unsent_bytes:
             total += self.unsent_bytes + OBJECT_BYTES * self.unsent_pieces
         if self.multi is not None:
