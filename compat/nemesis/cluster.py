@@ -42,6 +42,7 @@ class ClusterDeployment(Deployment):
             folder=folder,
         )
         self._moving = threading.Lock()
+        self._sources: set[Server] = set()  # the primaries from which a move of a slot has begun
 
     # What the nodes say
 
@@ -108,6 +109,7 @@ class ClusterDeployment(Deployment):
         with self._moving, source.connect(10) as client:
             if self._has_open_slots():
                 raise ClientError("A slot is open")  # redis-cli refuses, too
+            self._sources.add(source)
             target.ask(*setslot, "IMPORTING", source.node.run_id)
             client.call(*setslot, "MIGRATING", target.node.run_id)
             try:
@@ -124,6 +126,7 @@ class ClusterDeployment(Deployment):
     def moving_atomically(self, tag: str, target: Server, key_delay_us: int) -> Iterator[None]:
         """Move a slot with CLUSTER MIGRATION. Its snapshot takes ``key_delay_us`` for each key."""
         source = self.primary(tag)
+        self._sources.add(source)
         source.ask("CONFIG", "SET", "rdb-key-save-delay", key_delay_us)
         try:
             migration = Migration(self.servers, target, key_slot(tag.encode()), tag)
@@ -132,9 +135,8 @@ class ClusterDeployment(Deployment):
         finally:
             list(self._answers([source], "CONFIG", "SET", "rdb-key-save-delay", 0))
         owner = self._owner_name(tag)
-        if (
-            owner == target.name
-        ):  # No replica has replaced it, so it is enough that it has the data.
+        if owner == target.name:
+            # No replica has replaced it, so it is enough that it has the data.
             handoff = handoff._replace(is_unreplicated=False)
         self.handoffs.append(handoff)
         self.notes.append(
@@ -156,6 +158,25 @@ class ClusterDeployment(Deployment):
                 if counts[0] != f"keys={client.call('DBSIZE')}":
                     return f"{server.name} has not deleted the keys of another node's slots"
         return ""
+
+    def readmit(self) -> None:
+        """Make a primary without slots a replica again, if its shard has given a slot away.
+
+        A former primary that has missed such a move loses its slots to two nodes. If it hears its
+        successor first, its last slot goes to the other shard, which it is not allowed to join.
+        Redis 8.8 then remains a primary without slots, as pyredis does.
+        """
+        own_lines = {line.host: line for line in self._lines() if "myself" in line.flags}
+        for shard in self.group.shards:
+            servers = [shard.primary, *shard.replicas]
+            if self._sources.isdisjoint(servers):
+                continue
+            lines = {each: own_lines[each.host] for each in servers if each.host in own_lines}
+            owner = next((line for line in lines.values() if line.slots), None)
+            for server, line in lines.items():
+                if owner and not line.slots and not line.primary_id:
+                    server.ask("CLUSTER", "REPLICATE", owner.id)
+                    self.notes.append(f"{server.name} was left without slots: CLUSTER REPLICATE")
 
     def repair(self) -> str:
         """Close the open slots. Without any, no node may be left with hidden keys."""

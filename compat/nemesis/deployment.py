@@ -183,6 +183,9 @@ class Deployment(ABC):
         except ClientError:
             return False
 
+    def readmit(self) -> None:  # noqa: B027 - only a cluster needs it
+        """Give a role to a server that the faults may have left without one, also in Redis."""
+
     def repair(self) -> str:
         """Do what is left to an operator after the faults; return what remains wrong, or ""."""
         return ""

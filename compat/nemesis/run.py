@@ -109,7 +109,7 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     time.sleep(2)
     episodes = schedule(plan.faults, plan.seed, plan.seconds, plan.timeout_ms / 1000)
     periods = [_inflict(deployment, plan.kind, episode) for episode in episodes]
-    disorder = eventually(deployment.disorder, _CONVERGENCE_S)
+    disorder = eventually(lambda: _settle(deployment), _CONVERGENCE_S)
     time.sleep(1.5)  # the clients find the last primary
     periods[-1] = periods[-1]._replace(end_s=time.monotonic())
     for writer in writers:
@@ -181,6 +181,12 @@ def _inflict(deployment: Deployment, kind: str, episode: Episode) -> Period:
     eventually(lambda: "" if all(each.ask("PING") for each in deployment.members) else "?", 30)
     time.sleep(episode.rest_s)
     return Period(episode.faults, " + ".join(targets), start_s, time.monotonic())
+
+
+def _settle(deployment: Deployment) -> str:
+    """Return what is wrong with the roles and the links once an operator has done what is usual."""
+    deployment.readmit()
+    return deployment.disorder()
 
 
 def _difference(deployment: Deployment, keys: list[Key]) -> str:

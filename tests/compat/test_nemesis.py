@@ -9,11 +9,13 @@ from unittest.mock import Mock
 import pytest
 
 from compat.nemesis.__main__ import UNFINISHED, count_failed
+from compat.nemesis.cluster import ClusterDeployment
 from compat.nemesis.deployment import Deployment, Handoff, Roles
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.run import Plan
 from compat.nemesis.workload import Key, Write
+from pyredis.protocol.nodes import read_line
 
 KEY = Key("a", "list")
 PERIODS = (Period(["kill-primary"], "x", 0, 2), Period(["halves"], "y", 2, 4))
@@ -143,6 +145,25 @@ def test_a_primary_returns_empty_only_if_it_has_been_replaced(is_replaced: bool)
             deployment.primary.return_value = roles.replica
     calls = [name for name, _, _ in roles.primary.method_calls]
     assert calls == (["kill", "erase", "launch"] if is_replaced else ["kill", "launch"])
+
+
+@pytest.mark.parametrize(
+    ("has_given_a_slot", "role", "is_readmitted"),
+    [(True, "master -", True), (False, "master -", False), (True, f"slave {'b' * 40}", False)],
+)
+def test_a_primary_without_slots_is_readmitted_only_after_a_move_from_its_shard(
+    has_given_a_slot: bool, role: str, is_readmitted: bool
+) -> None:
+    former, successor = Mock(host="10.0.0.1"), Mock(host="10.0.0.2")
+    deployment = Mock(_sources={successor if has_given_a_slot else Mock()})
+    deployment.group.shards = [Mock(primary=former, replicas=[successor])]
+    deployment._lines.return_value = [
+        read_line(f"{'a' * 40} 10.0.0.1:1@2 myself,{role} 0 0 1 connected"),
+        read_line(f"{'b' * 40} 10.0.0.2:1@2 myself,master - 0 0 2 connected 0-99"),
+    ]
+    ClusterDeployment.readmit(deployment)
+    assert former.ask.called == is_readmitted
+    assert not successor.ask.called
 
 
 def test_the_harmless_faults_exist() -> None:
