@@ -68,6 +68,14 @@ def test_the_graph_stays_connected_and_symmetric(spread: float) -> None:
     assert len(reached) == len(graph.nodes)
 
 
+def test_a_new_node_has_at_most_m_links() -> None:
+    """A test of redis-py expects that, as it holds on Redis."""
+    rng, graph = Random(1), Graph(10, BYTES, m=4)
+    for _ in range(200):
+        uid = graph.insert(b"", BYTES.encode(singles([rng.random() for _ in range(10)])), b"")
+        assert max(map(len, graph.nodes[uid].links)) <= 4
+
+
 @pytest.mark.parametrize(
     ("links", "is_valid"),
     [

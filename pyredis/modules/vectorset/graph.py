@@ -167,7 +167,7 @@ class Graph:
         return [uid for _, uid in sorted(best, reverse=True)]
 
     def _attach(self, uid: int, nearest: list[int], layer: int, distances: _Distances) -> None:
-        """Link a new node to the nearest ones, until about half of its capacity is used."""
+        """Link a new node to the nearest ones, until half of its capacity is used."""
         own = self.nodes[uid].links[layer]
         capacity = self._capacity(layer)
         for other in nearest:
@@ -177,6 +177,8 @@ class Graph:
                 continue
             theirs = self.nodes[other].links[layer]
             if len(theirs) >= capacity:
+                if len(own) + 2 > capacity // 2:
+                    continue  # To be inserted into a link, the new node needs room for two.
                 displaced = min(theirs, key=distances.__getitem__)
                 theirs.remove(displaced)
                 self.nodes[displaced].links[layer].remove(other)
