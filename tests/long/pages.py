@@ -133,10 +133,15 @@ REPETITIONS = {
         "cause of a loss. For the third, the search for the same harm without extensions now also "
         "shortens an interval by 50 ms.",
     ),
-    ("lost-writes", "c5098059"): Repetition(
+    ("lost-writes", "b5dcc333"): Repetition(
         Attempt.CHECK_CHANGED,
-        "A primary restarted with an erased disk before a failover, and both pyredis and Redis "
-        "lost confirmed writes. The job now erases a primary only after it has been replaced.",
+        "A former primary that had missed the move of a slot remained a primary without slots. "
+        "Redis does so too if the same messages arrive in the same order. The job now makes such a "
+        "node a replica.",
+    ),
+    ("tcl-commands", "4292e3de"): Repetition(
+        Attempt.REPAIRED,
+        "Just below `maxmemory-clients`, one client's short reply evicted another client.",
     ),
     ("test-failovers", "25e1fa2f"): Repetition(
         Attempt.CHECK_CHANGED,
