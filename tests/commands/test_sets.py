@@ -25,6 +25,7 @@ from pyredis.data.structures.sets import (
     union,
 )
 from tests.support import DifferentialClient, EngineClient, Listener, new_client
+from tests.support.steps import at_most_lines, lines_of
 
 
 @dataclass
@@ -513,3 +514,10 @@ def test_too_many_integers_are_stored_as_a_hash_table(client: EngineClient, name
         client("CONFIG", "SET", "set-max-intset-entries", limit)
         client(name, "stored", "s")
         assert client("OBJECT", "ENCODING", "stored") == encoding
+
+
+def test_a_missing_key_that_is_repeated_often_is_visited_once(client: EngineClient) -> None:
+    client("SADD", "present", 1)
+    usual_lines = lines_of(lambda: client("SINTER", *["present"] * 1000))
+    with at_most_lines(1.2 * usual_lines):
+        assert not client("SINTER", *["missing"] * 1000)

@@ -200,6 +200,27 @@ def test_source_repeated_thousands_of_times_is_handled(client: EngineClient) -> 
         assert client("ZINTERCARD", 5000, *["a"] * 5000) == 1000
 
 
+def test_a_difference_subtracts_a_repeated_key_once(client: EngineClient) -> None:
+    client("ZADD", "a", *(word for number in range(1000) for word in (number, number)))
+    client("ZADD", "b", *(word for number in range(1000) for word in (0, -number)))
+    with at_most_lines(1_000_000):  # visiting each repetition would take 5 million
+        assert client("ZDIFFSTORE", "d", 5000, "a", *["b"] * 4999) == 999
+
+
+@pytest.mark.parametrize("count", [64, 65, 200])
+def test_many_keys_without_weights_match_redis(both: DifferentialClient, count: int) -> None:
+    rng = random.Random(count)
+    for key in "abc":
+        members = ["common", key, *rng.sample("uvwxyz", 3)]
+        both("ZADD", key, *(word for each in members for word in (rng.randrange(-9, 9), each)))
+    both("SADD", "s", "common", *"suv")
+    names = ["a", "b", "c", "s", "missing"]
+    for _ in range(30):
+        keys = [rng.choice(names), *rng.choices(rng.sample(names, 2), k=count - 1)]
+        both("ZDIFF", count, *keys, "WITHSCORES")
+        both("ZINTERCARD", count, *keys)
+
+
 @pytest.mark.parametrize("name", ["ZINTER", "ZUNION"])
 def test_a_missing_key_that_is_repeated_often_is_visited_once(
     client: EngineClient, name: str

@@ -261,7 +261,8 @@ def _sets(ctx: Context, keys: tuple[bytes, ...]) -> list[Set]:
     """Return the sets at these keys, with an empty set for each missing key."""
     read_as = ctx.db.read_as
     found = [read_as(key, Set) for key in keys]
-    return [Set() if value is None else value for value in found]
+    empty = Set()  # Missing keys share it, so that the algebra sees them as one repeated set.
+    return [empty if value is None else value for value in found]
 
 
 def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:

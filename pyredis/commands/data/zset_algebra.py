@@ -19,8 +19,9 @@ of its weights, so that a short request cannot block the server. Sums may then r
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import reduce
 from itertools import islice
 from math import isfinite, isnan
@@ -39,6 +40,8 @@ from pyredis.protocol.specs.registry import CommandGroup, counted, first
 command = CommandGroup("sorted-set", acl="sortedset")
 
 Combine = Callable[[float, float], float]
+Members = dict[bytes, float] | dict[bytes, None]
+"""Maps the members of a sorted set to their scores, or those of a plain set to None."""
 
 _WEIGHTED: Final = frozenset((b"WEIGHTS", b"AGGREGATE"))
 _SCORED: Final = frozenset((b"WITHSCORES",))
@@ -67,9 +70,9 @@ _DIFF_COST: Final = (
 
 @dataclass(slots=True)
 class Source:
-    """An input set with its weight. ``held`` maps members to scores, or to None for a plain set."""
+    """An input set with its weight."""
 
-    held: dict[bytes, float] | dict[bytes, None]
+    held: Members
     weight: float = 1.0
     ignores_scores: bool = False  # every member counts as 1, for AGGREGATE COUNT
 
@@ -111,16 +114,16 @@ def _smallest_first(sources: list[Source]) -> list[Source]:
     return sorted(sources, key=lambda source: len(source.held))
 
 
-def _merge_repeats(sources: list[Source], combine: Combine) -> list[Source]:
+def _merge_repeats(inputs: list[Members], weights: list[float], combine: Combine) -> list[Source]:
     """Return sources for the same result, in which no set occurs more than twice."""
-    groups: dict[int, list[Source]] = {}
-    for source in sources:
-        groups.setdefault(id(source.held), []).append(source)
+    weights_by_id: defaultdict[int, list[float]] = defaultdict(list)
+    for held, weight in zip(inputs, weights, strict=True):
+        weights_by_id[id(held)].append(weight)
     merged = []
-    for group in groups.values():
-        weights = [source.weight for source in group]
-        kept = [reduce(add, weights)] if combine is add else sorted({min(weights), max(weights)})
-        merged += [replace(group[0], weight=weight) for weight in kept]
+    for held in {id(held): held for held in inputs}.values():
+        given = weights_by_id[id(held)]
+        kept = [reduce(add, given)] if combine is add else sorted({min(given), max(given)})
+        merged += [Source(held, weight) for weight in kept]
     return merged
 
 
@@ -194,8 +197,9 @@ class Request(NamedTuple):
 
 def _parse(ctx: Context, name: str, args: tuple[bytes, ...], allowed: frozenset[bytes]) -> Request:
     """Parse the arguments from numkeys on. The keys are looked up before the options are parsed."""
-    sources = _sources(ctx, name, args)
-    count = len(sources)
+    inputs = _inputs(ctx, name, args)
+    count = len(inputs)
+    weights = [1.0] * count
     aggregate = b"SUM"
     scored = False
     limit = 0
@@ -209,8 +213,8 @@ def _parse(ctx: Context, name: str, args: tuple[bytes, ...], allowed: frozenset[
         if word == b"WITHSCORES":
             scored = True
         elif word == b"WEIGHTS" and left >= count:
-            for source, weight in zip(sources, args[at : at + count], strict=True):
-                source.weight = double(weight, "ERR weight value is not a float")
+            given = args[at : at + count]
+            weights = [double(weight, "ERR weight value is not a float") for weight in given]
             at += count
         elif word == b"AGGREGATE" and left >= 1 and args[at].upper() in _COMBINES:
             aggregate = args[at].upper()
@@ -220,32 +224,38 @@ def _parse(ctx: Context, name: str, args: tuple[bytes, ...], allowed: frozenset[
             at += 1
         else:
             syntax_error()
+    combine = _COMBINES[aggregate]
+    if count <= _UNMERGED_SOURCES_MAX:
+        sources = list(map(Source, inputs, weights))
+    elif b"WEIGHTS" in allowed:
+        sources = _merge_repeats(inputs, weights, combine)
+    else:
+        # A difference subtracts the others from the first set, even if that is among them.
+        sources = [Source(inputs[0]), *_merge_repeats(inputs[1:], weights[1:], combine)]
     if aggregate == b"COUNT":
         for source in sources:
             source.ignores_scores = True
-    if count > _UNMERGED_SOURCES_MAX and b"WEIGHTS" in allowed:
-        sources = _merge_repeats(sources, _COMBINES[aggregate])
-    return Request(sources, _COMBINES[aggregate], scored, limit)
+    return Request(sources, combine, scored, limit)
 
 
-def _sources(ctx: Context, name: str, args: tuple[bytes, ...]) -> list[Source]:
+def _inputs(ctx: Context, name: str, args: tuple[bytes, ...]) -> list[Members]:
     """Look up the keys in ``numkeys key [key ...]``."""
     count = integer(args[0])
     if count < 1:
         raise Error(f"ERR at least 1 input key is needed for '{name}' command")
     if count > len(args) - 1:
         syntax_error()
-    return [_source(ctx, key) for key in args[1 : count + 1]]
+    return [_members(ctx, key) for key in args[1 : count + 1]]
 
 
-def _source(ctx: Context, key: bytes) -> Source:
+def _members(ctx: Context, key: bytes) -> Members:
     value = ctx.db.read(key)
     if value is None:
-        return Source(_NO_MEMBERS)
+        return _NO_MEMBERS
     if type(value) is ZSet:
-        return Source(value.scores)
+        return value.scores
     if type(value) is Set:
-        return Source(value.members)
+        return value.members
     raise Error(WRONGTYPE)
 
 
