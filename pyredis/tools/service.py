@@ -184,6 +184,8 @@ def ask_sentinels(settings: Settings) -> list[Answer]:
         try:
             with settings.connect(host, SENTINEL_PORT) as client:
                 state = parse_pairs(client.call("SENTINEL", "MASTER", GROUP))
+                # Until its failover ends, a leader lists the old primary with the new epoch there.
+                ip, port = client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)
                 listed = map(parse_pairs, client.call("SENTINEL", "REPLICAS", GROUP))
                 own = parse_pairs(client.call("SENTINEL", "CONFIG", "GET", "ha-data-wait"))
         except ClientError as error:
@@ -194,7 +196,7 @@ def ask_sentinels(settings: Settings) -> list[Answer]:
             is_up = replica["flags"] == "slave"
             name = _node_name(replica["ip"], replica["port"])
             replicas[name] = int(replica["slave-repl-offset"]) if is_up else None
-        primary = _node_name(state["ip"], state["port"])
+        primary = _node_name(ip.decode(), int(port))
         limit_ms = wait_limit_ms(int(own["ha-data-wait"]), int(state["down-after-milliseconds"]))
         epoch = int(state["config-epoch"])
         down_ms = int(state.get("s-down-time", 0))

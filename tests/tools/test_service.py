@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+from unittest.mock import Mock
 
 import pytest
 
@@ -123,6 +124,19 @@ def test_a_new_sentinel_monitors_the_current_primary() -> None:
     assert sentinel_lines(SENTINEL, [], [], [])[0] == "sentinel monitor mymaster a 6379 2"
     lines = sentinel_lines(SENTINEL, [], [], [Answer(3, "c")])
     assert lines[:2] == ["sentinel monitor mymaster c 6379 2", "sentinel config-epoch mymaster 3"]
+
+
+def test_a_leader_names_the_promoted_replica_before_its_failover_ends() -> None:
+    replies = {
+        "MASTER": b"ip c port 6379 config-epoch 3 down-after-milliseconds 5000".split(),
+        "GET-MASTER-ADDR-BY-NAME": [b"b", b"6379"],
+        "REPLICAS": [],
+        "CONFIG": [b"ha-data-wait", b"0"],
+    }
+    leader = Mock(call=lambda _, subcommand, *arguments: replies[subcommand])
+    settings = Mock(sentinels=["s1"], connect=lambda *_: contextlib.nullcontext(leader))
+    [answer] = service.ask_sentinels(settings)
+    assert (answer.epoch, answer.primary) == (3, "b")
 
 
 def test_a_restarted_sentinel_keeps_its_state_and_gets_new_settings() -> None:
