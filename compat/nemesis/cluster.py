@@ -42,7 +42,7 @@ class ClusterDeployment(Deployment):
             folder=folder,
         )
         self._moving = threading.Lock()
-        self._sources: set[Server] = set()  # the primaries from which a move of a slot has begun
+        self._uninformed: set[Server] = set()  # those that may have missed a move from their shard
 
     # What the nodes say
 
@@ -53,6 +53,13 @@ class ClusterDeployment(Deployment):
             for each in self._answers(self.servers, "CLUSTER", "NODES")
             for line in _parse(each)
         ]
+
+    def _own_lines(self, member: Server) -> dict[Server, Line | None]:
+        """Return what each server of a member's shard says of itself, if it answers."""
+        lines = {line.host: line for line in self._lines() if "myself" in line.flags}
+        shards = ([shard.primary, *shard.replicas] for shard in self.group.shards)
+        servers = next(each for each in shards if member in each)
+        return {server: lines.get(server.host) for server in servers}
 
     def _has_open_slots(self) -> bool:
         return any(line.migrating or line.importing for line in self._lines())
@@ -109,7 +116,6 @@ class ClusterDeployment(Deployment):
         with self._moving, source.connect(10) as client:
             if self._has_open_slots():
                 raise ClientError("A slot is open")  # redis-cli refuses, too
-            self._sources.add(source)
             target.ask(*setslot, "IMPORTING", source.node.run_id)
             client.call(*setslot, "MIGRATING", target.node.run_id)
             try:
@@ -121,19 +127,21 @@ class ClusterDeployment(Deployment):
             except ClientError:
                 self.half_moved.add(tag)
                 raise
+            finally:
+                self._note_uninformed(source, slot)
 
     @contextlib.contextmanager
     def moving_atomically(self, tag: str, target: Server, key_delay_us: int) -> Iterator[None]:
         """Move a slot with CLUSTER MIGRATION. Its snapshot takes ``key_delay_us`` for each key."""
-        source = self.primary(tag)
-        self._sources.add(source)
+        source, slot = self.primary(tag), key_slot(tag.encode())
         source.ask("CONFIG", "SET", "rdb-key-save-delay", key_delay_us)
         try:
-            migration = Migration(self.servers, target, key_slot(tag.encode()), tag)
+            migration = Migration(self.servers, target, slot, tag)
             yield
             handoff = migration.finish(self.notes)
         finally:
             list(self._answers([source], "CONFIG", "SET", "rdb-key-save-delay", 0))
+        self._note_uninformed(source, slot)
         owner = self._owner_name(tag)
         if owner == target.name:
             # No replica has replaced it, so it is enough that it has the data.
@@ -143,6 +151,12 @@ class ClusterDeployment(Deployment):
             f"atomic-reshard of {tag} from {source.name} to {target.name}: {owner} has the slot; "
             f"late: {handoff.is_late}, unreplicated: {handoff.is_unreplicated}"
         )
+
+    def _note_uninformed(self, source: Server, slot: int) -> None:
+        """At the end of a move, note the servers of the source's shard that may have missed it."""
+        for server, line in self._own_lines(source).items():
+            if line is None or line.slots >> slot & 1 or _has_no_role(line):
+                self._uninformed.add(server)
 
     def _owner_name(self, tag: str) -> str:
         try:
@@ -160,23 +174,18 @@ class ClusterDeployment(Deployment):
         return ""
 
     def readmit(self) -> None:
-        """Make a primary without slots a replica again, if its shard has given a slot away.
+        """Make a primary without slots a replica again, if it has missed a move from its shard.
 
         A former primary that has missed such a move loses its slots to two nodes. If it hears its
         successor first, its last slot goes to the other shard, which it is not allowed to join.
         Redis 8.8 then remains a primary without slots, as pyredis does.
         """
-        own_lines = {line.host: line for line in self._lines() if "myself" in line.flags}
-        for shard in self.group.shards:
-            servers = [shard.primary, *shard.replicas]
-            if self._sources.isdisjoint(servers):
-                continue
-            lines = {each: own_lines[each.host] for each in servers if each.host in own_lines}
-            owner = next((line for line in lines.values() if line.slots), None)
-            for server, line in lines.items():
-                if owner and not line.slots and not line.primary_id:
-                    server.ask("CLUSTER", "REPLICATE", owner.id)
-                    self.notes.append(f"{server.name} was left without slots: CLUSTER REPLICATE")
+        for server in self._uninformed:
+            lines = self._own_lines(server)
+            owner = next((line for line in lines.values() if line and line.slots), None)
+            if owner and (line := lines[server]) and _has_no_role(line):
+                server.ask("CLUSTER", "REPLICATE", owner.id)
+                self.notes.append(f"{server.name} was left without slots: CLUSTER REPLICATE")
 
     def repair(self) -> str:
         """Close the open slots. Without any, no node may be left with hidden keys."""
@@ -221,6 +230,11 @@ class ClusterDeployment(Deployment):
 
 def _parse(reply: bytes) -> list[Line]:
     return [read_line(line) for line in reply.decode().splitlines()]
+
+
+def _has_no_role(line: Line) -> bool:
+    """Return whether a node is a primary without slots."""
+    return not line.slots and not line.primary_id
 
 
 def _pick(rng: Random, servers: Sequence[Server]) -> Server:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Sequence
 from pathlib import Path
 from random import Random
@@ -10,6 +11,7 @@ import redis
 
 from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, Server
 from pyredis import local
+from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.client.info import parse_info, parse_pairs
 
 _FAILOVER_TIMEOUT_MS = 10_000
@@ -38,8 +40,11 @@ class SentinelDeployment(Deployment):
         return self.group.sentinels
 
     def primary(self, tag: str) -> Server:
-        replies = self._answers(self.monitors, "SENTINEL", "MASTER", local.GROUP_NAME)
-        named = ((int(each["config-epoch"]), each["ip"]) for each in map(parse_pairs, replies))
+        named = []
+        for sentinel in self.monitors:
+            with contextlib.suppress(ClientError):
+                if sentinel.can_answer:
+                    named.append(_configuration(sentinel))
         return self._server_at(max(named, default=(0, self.servers[0].host))[1])
 
     def copies(self, tag: str) -> list[Server]:
@@ -85,3 +90,11 @@ class CoordinatedDeployment(SentinelDeployment):
     """The same group, whose operator uses an option of pyredis for planned switches."""
 
     switch_options = ("COORDINATED",)
+
+
+def _configuration(sentinel: Server) -> tuple[int, str]:
+    """Return a Sentinel's config epoch, and the host of the primary that it names to clients."""
+    state = parse_pairs(sentinel.ask("SENTINEL", "MASTER", local.GROUP_NAME))
+    # Until its failover ends, a leader lists the old primary with the new epoch there.
+    host, _ = sentinel.ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", local.GROUP_NAME)
+    return int(state["config-epoch"]), host.decode()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 from random import Random
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -14,6 +14,7 @@ from compat.nemesis.deployment import Deployment, Handoff, Roles
 from compat.nemesis.faults import FAULTS, HARMLESS, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.run import Plan
+from compat.nemesis.sentinel import SentinelDeployment
 from compat.nemesis.workload import Key, Write
 from pyredis.protocol.nodes import read_line
 
@@ -147,20 +148,51 @@ def test_a_primary_returns_empty_only_if_it_has_been_replaced(is_replaced: bool)
     assert calls == (["kill", "erase", "launch"] if is_replaced else ["kill", "launch"])
 
 
+@pytest.mark.parametrize(("old", "new"), [(b"10.0.0.1", b"10.0.0.2"), (b"10.0.0.2", b"10.0.0.1")])
+def test_a_promoted_replica_is_the_primary_before_the_failover_ends(old: bytes, new: bytes) -> None:
+    def sentinel(listed: bytes) -> Mock:
+        replies = {
+            "MASTER": [b"ip", listed, b"config-epoch", b"3"],
+            "GET-MASTER-ADDR-BY-NAME": [new, b"1"],
+        }
+        return Mock(ask=lambda _, subcommand, group: replies[subcommand])
+
+    deployment = MagicMock(monitors=[sentinel(old), sentinel(new)], _server_at=str.encode)
+    deployment._answers = partial(Deployment._answers, deployment)
+    assert SentinelDeployment.primary(deployment, "a") == new
+
+
+WITHOUT_SLOTS = "master - 0 0 1 connected"
+REPLICA = f"slave {'b' * 40} 0 0 2 connected"
+
+
 @pytest.mark.parametrize(
-    ("has_given_a_slot", "role", "is_readmitted"),
-    [(True, "master -", True), (False, "master -", False), (True, f"slave {'b' * 40}", False)],
+    ("after_the_move", "at_the_end", "is_readmitted"),
+    [
+        (None, WITHOUT_SLOTS, True),
+        (f"{WITHOUT_SLOTS} 0-100", WITHOUT_SLOTS, True),
+        (WITHOUT_SLOTS, WITHOUT_SLOTS, True),
+        (f"{WITHOUT_SLOTS} 0-99", WITHOUT_SLOTS, False),
+        (REPLICA, WITHOUT_SLOTS, False),
+        (None, REPLICA, False),
+    ],
 )
-def test_a_primary_without_slots_is_readmitted_only_after_a_move_from_its_shard(
-    has_given_a_slot: bool, role: str, is_readmitted: bool
+def test_a_primary_without_slots_is_readmitted_only_if_it_has_missed_a_move(
+    after_the_move: str | None, at_the_end: str, is_readmitted: bool
 ) -> None:
     former, successor = Mock(host="10.0.0.1"), Mock(host="10.0.0.2")
-    deployment = Mock(_sources={successor if has_given_a_slot else Mock()})
+    deployment = Mock(_uninformed=set())
+    deployment._own_lines = partial(ClusterDeployment._own_lines, deployment)
     deployment.group.shards = [Mock(primary=former, replicas=[successor])]
-    deployment._lines.return_value = [
-        read_line(f"{'a' * 40} 10.0.0.1:1@2 myself,{role} 0 0 1 connected"),
-        read_line(f"{'b' * 40} 10.0.0.2:1@2 myself,master - 0 0 2 connected 0-99"),
-    ]
+
+    def answer(role: str | None) -> None:
+        lines = [f"{'b' * 40} 10.0.0.2:1@2 myself,master - 0 0 2 connected 0-99"]
+        lines += [f"{'a' * 40} 10.0.0.1:1@2 myself,{role}"] if role else []
+        deployment._lines.return_value = [read_line(line) for line in lines]
+
+    answer(after_the_move)
+    ClusterDeployment._note_uninformed(deployment, successor, 100)
+    answer(at_the_end)
     ClusterDeployment.readmit(deployment)
     assert former.ask.called == is_readmitted
     assert not successor.ask.called
