@@ -108,7 +108,7 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     historians = Historians(deployment, plan.seed) if checks_history else None
     time.sleep(2)
     episodes = schedule(plan.faults, plan.seed, plan.seconds, plan.timeout_ms / 1000)
-    periods = [_inflict(deployment, plan.kind, episode) for episode in episodes]
+    periods = [_inflict(deployment, plan, episode) for episode in episodes]
     disorder = eventually(lambda: _settle(deployment), _CONVERGENCE_S)
     time.sleep(1.5)  # the clients find the last primary
     periods[-1] = periods[-1]._replace(end_s=time.monotonic())
@@ -160,7 +160,7 @@ def _writers(deployment: Deployment, keys: list[Key], seed: int) -> Iterator[Wri
         yield Writer(deployment, f"on-{server.name}", server.host, keys, numbers, waits=waits)
 
 
-def _inflict(deployment: Deployment, kind: str, episode: Episode) -> Period:
+def _inflict(deployment: Deployment, plan: Plan, episode: Episode) -> Period:
     """Begin an episode's faults, end them, and rest."""
     start_s, targets, roles = time.monotonic(), [], None
     with contextlib.ExitStack() as ends:
@@ -172,13 +172,17 @@ def _inflict(deployment: Deployment, kind: str, episode: Episode) -> Period:
                     roles = deployment.draw_roles(rng)
                 targets.append(f"{roles.primary.name}/{roles.replica.name}")
                 ends.enter_context(
-                    FAULTS[kind][name](deployment, roles, rng) or contextlib.nullcontext()
+                    FAULTS[plan.kind][name](deployment, roles, rng) or contextlib.nullcontext()
                 )
             except ClientError as error:
                 deployment.notes.append(f"{name}: {error}")
         time.sleep(episode.hold_s)
     # The rest begins when all processes answer, so that a slow start adds no overlap of its own.
     eventually(lambda: "" if all(each.ask("PING") for each in deployment.members) else "?", 30)
+    is_plain_sentinel = plan.kind == "sentinel" and plan.extensions == "none"
+    if is_plain_sentinel and any(name.startswith("erase-") for name in episode.faults):
+        # Redis' Sentinel promotes an empty server if no other answers, and then all data is lost.
+        eventually(deployment.disorder, _CONVERGENCE_S)
     time.sleep(episode.rest_s)
     return Period(episode.faults, " + ".join(targets), start_s, time.monotonic())
 

@@ -11,9 +11,9 @@ import pytest
 from compat.nemesis.__main__ import UNFINISHED, count_failed
 from compat.nemesis.cluster import ClusterDeployment
 from compat.nemesis.deployment import Deployment, Handoff, Roles
-from compat.nemesis.faults import FAULTS, HARMLESS, schedule
+from compat.nemesis.faults import FAULTS, HARMLESS, Episode, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
-from compat.nemesis.run import Plan
+from compat.nemesis.run import Plan, _inflict
 from compat.nemesis.sentinel import SentinelDeployment
 from compat.nemesis.workload import Key, Write
 from pyredis.protocol.nodes import read_line
@@ -146,6 +146,24 @@ def test_a_primary_returns_empty_only_if_it_has_been_replaced(is_replaced: bool)
             deployment.primary.return_value = roles.replica
     calls = [name for name, _, _ in roles.primary.method_calls]
     assert calls == (["kill", "erase", "launch"] if is_replaced else ["kill", "launch"])
+
+
+@pytest.mark.parametrize(
+    ("kind", "extensions", "fault", "waits"),
+    [
+        ("sentinel", "none", "erase-primary", True),
+        ("sentinel", "none", "erase-replica", True),
+        ("sentinel", "none", "kill-primary", False),
+        ("sentinel", "all", "erase-primary", False),
+        ("cluster", "none", "erase-primary", False),
+    ],
+)
+def test_only_a_plain_sentinel_group_gets_time_to_refill_an_erased_server(
+    kind: str, extensions: str, fault: str, waits: bool
+) -> None:
+    deployment = Mock(members=[], disorder=Mock(return_value=""))
+    _inflict(deployment, Mock(kind=kind, extensions=extensions), Episode([fault], 0, 0, 0, seed=1))
+    assert deployment.disorder.called == waits
 
 
 @pytest.mark.parametrize(("old", "new"), [(b"10.0.0.1", b"10.0.0.2"), (b"10.0.0.2", b"10.0.0.1")])
