@@ -21,7 +21,7 @@ from pyredis.base.system import linux, processes
 from pyredis.base.system.interpreter import child_environment
 from pyredis.config.kinds import encode, quoted
 from pyredis.local.layout import PYREDIS, NodeSpec, Program
-from pyredis.local.ports import HOST, free_port
+from pyredis.local.ports import HOST, free_cluster_port
 from pyredis.local.waiting import wait_until
 from pyredis.protocol.client.blocking import (
     CONNECTION_LOST,
@@ -432,7 +432,8 @@ class LocalServer(Process):
         Raises:
             OSError: No port is free, or the directory cannot be created.
         """
-        super().__init__((), Target(HOST, free_port()), folder, name, **popen_options)
+        # The options or the file may enable the cluster, so the bus port must be free as well.
+        super().__init__((), Target(HOST, free_cluster_port()), folder, name, **popen_options)
         files = 1 if options and not options[0].startswith("-") else 0
         own = ("--port", str(self.port), "--bind", HOST, "--dir", str(self.folder))
         self.command = [*program, *options[:files], *own, *options[files:]]

@@ -28,6 +28,11 @@ def test_ports_are_not_ephemeral_and_not_handed_out_twice() -> None:
     assert max(ports) < EPHEMERAL_PORT_MIN
 
 
+def test_the_bus_port_of_a_single_server_is_not_ephemeral(tmp_path: Path) -> None:
+    servers = [local.LocalServer("--cluster-enabled", "yes", folder=tmp_path) for _ in range(50)]
+    assert max(server.port for server in servers) + BUS_PORT_OFFSET < EPHEMERAL_PORT_MIN
+
+
 def test_a_timeout_names_its_condition() -> None:
     with pytest.raises(local.WaitTimeoutError, match="waiting until the replica is in sync"):
         local.wait_until(lambda: False, 0, "the replica is in sync")
