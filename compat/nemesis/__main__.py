@@ -102,6 +102,8 @@ def print_table(results: dict[str, list[Result]]) -> None:
         "runs with such losses in a half-moved slot": lambda run: run.has_lost_half_moved_data,
         "runs with such losses in an atomic handoff": lambda run: run.has_lost_data_in_handoff,
         "seconds without service": lambda result: result.tally.no_service_s,
+        "episodes with a planned switch": lambda result: len(result.planned_switches),
+        "lost in these episodes": lambda result: Tally.total(result.planned_switches).lost,
         "runs that did not converge": lambda result: bool(result.disorder),
     }
     print(f"\n| | {' | '.join(results)} |\n|---|{'--:|' * len(results)}")

@@ -64,6 +64,11 @@ class Result:
         return Tally.total([tally for _, tally in self.episodes])
 
     @property
+    def planned_switches(self) -> list[Tally]:
+        """The harm of each episode that has a planned switch among its faults."""
+        return [tally for name, tally in self.episodes if "planned-switch" in name]
+
+    @property
     def has_lost_half_moved_data(self) -> bool:
         """Whether data that all replicas had is missing from a slot whose move was interrupted."""
         return any(tag in self.half_moved for tag in (*self.lost_confirmed, *self.lost_keys))

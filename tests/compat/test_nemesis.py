@@ -8,7 +8,7 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from compat.nemesis.__main__ import UNFINISHED, count_failed
+from compat.nemesis.__main__ import UNFINISHED, count_failed, print_table
 from compat.nemesis.cluster import ClusterDeployment
 from compat.nemesis.deployment import Deployment, Handoff, Roles
 from compat.nemesis.faults import FAULTS, HARMLESS, Episode, schedule
@@ -45,6 +45,15 @@ def test_lost_writes_count_for_their_episode_and_are_no_service() -> None:
     result = judged(without(2, 9, 10, 11))
     assert result.episodes == [("kill-primary on x", (1, 0, 0)), ("halves on y", (3, 0, 1.0))]
     assert not result.failures()
+
+
+def test_the_table_tells_what_planned_switches_lose(capsys: pytest.CaptureFixture[str]) -> None:
+    periods = Period(["forced-switch"], "x", 0, 2), Period(["halves", "planned-switch"], "y", 2, 4)
+    stored = without(2, 9, 10, 11)
+    print_table({"one": [judged(stored, periods)], "none": [judged(stored)]})
+    lines = capsys.readouterr().out.splitlines()
+    assert "| episodes with a planned switch | 1 | 0 |" in lines
+    assert "| lost in these episodes | 3 | 0 |" in lines
 
 
 def test_a_write_without_a_reply_may_be_stored_or_not() -> None:
