@@ -106,19 +106,22 @@ class Repetition(NamedTuple):
 
 
 REPETITIONS = {
-    ("sustained", "ab0e4bf4"): Repetition(
+    ("costs-large", "da73664a"): Repetition(
         Attempt.CHECK_CHANGED,
-        "Beside 600 clients, a PING took 2.0 s, where the limit was 1.9 s. The limit now depends "
-        "on the longest turn of these clients, instead of their mean turn.",
+        "A ZDIFF that named one key 79,045 times took 300 ms; pyredis was repaired. In the next "
+        "run, a node could not start because its bus port was in use. The harness now chooses a "
+        "port whose bus port is free.",
     ),
-    ("campaign-cluster", "c5098059"): Repetition(
+    ("instructions", "665f62a9"): Repetition(
         Attempt.CHECK_CHANGED,
-        "Two seeds failed. One check judged an ADDSLOTS in a transaction before it had any effect. "
-        "The other took a cluster for recovered while a node was blocked in MIGRATE.",
+        "A test with `FakeRedis` needed up to 3.7 % more instructions than in the recorded commit, "
+        "nearly all of them in the garbage collector. The job now compares with a later commit.",
     ),
-    ("campaign-sentinel", "00fa80fc"): Repetition(
+    ("lost-writes", "665f62a9"): Repetition(
         Attempt.CHECK_CHANGED,
-        "One scenario sent SENTINEL SET before MONITOR had finished. Its generator now waits.",
+        "During a failover, the harness took the old primary for the current one, and erased the "
+        "new one. In the next run, Sentinel promoted a server that was still empty, as Redis' "
+        "Sentinel does. The next faults now wait until an erased server has copied the data.",
     ),
     ("harm-sentinel", "00fa80fc"): Repetition(
         Attempt.CHECK_CHANGED,
@@ -132,16 +135,6 @@ REPETITIONS = {
         "copy of a slot's keys; pyredis was repaired. For the second, the lab learned another "
         "cause of a loss. For the third, the search for the same harm without extensions now also "
         "shortens an interval by 50 ms.",
-    ),
-    ("lost-writes", "b5dcc333"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "A former primary that had missed the move of a slot remained a primary without slots. "
-        "Redis does so too if the same messages arrive in the same order. The job now makes such a "
-        "node a replica.",
-    ),
-    ("tcl-commands", "4292e3de"): Repetition(
-        Attempt.REPAIRED,
-        "Just below `maxmemory-clients`, one client's short reply evicted another client.",
     ),
     ("test-failovers", "25e1fa2f"): Repetition(
         Attempt.CHECK_CHANGED,
