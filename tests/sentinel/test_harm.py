@@ -85,6 +85,19 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
     assert verdict is Verdict.EXPLAINED, text
 
 
+def test_a_shift_keeps_the_period_of_a_when_statement_between_its_steps() -> None:
+    def move(start_ms: int, heal_ms: int) -> Scenario:
+        return parse_scenario(f"""
+            cluster {{a}} {{b}} {{c}}
+            at {start_ms}ms move 0 to b
+            when a enters handoff from {start_ms}ms until {heal_ms * 1000 - 2}us partition a -> b
+            at {heal_ms}ms heal
+        """)
+
+    assert harm._shifted(move(3000, 4000), 3_000_000, 500_000).triggers == move(3500, 4500).triggers
+    assert harm._shifted(move(3000, 4000), 4_000_000, -1000).triggers == move(3000, 3999).triggers
+
+
 @pytest.mark.parametrize(
     ("ticks", "is_lost"),
     [("KLK", True), ("L-L", True), ("LKL", False), ("L-K", False), ("K-L", False), ("L--L", False)],

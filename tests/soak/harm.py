@@ -233,11 +233,19 @@ def _moves(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
 
 
 def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:
-    steps = tuple(
-        replace(step, time_us=step.time_us + shift_us) if step.time_us >= from_us else step
-        for step in scenario.steps
+    """Return the scenario with the steps from ``from_us`` on moved, and their ``when`` periods."""
+
+    def moved(time_us: int) -> int:
+        # A period ends just before the step that undoes its fault, and must stay with that step.
+        return time_us + shift_us if time_us > from_us - US_PER_MS else time_us
+
+    steps = tuple(replace(step, time_us=moved(step.time_us)) for step in scenario.steps)
+    triggers = tuple(
+        replace(each, start_us=moved(each.start_us), end_us=moved(each.end_us))
+        for each in scenario.triggers
     )
-    return replace(scenario, steps=steps, end_us=scenario.end_us + max(0, shift_us))
+    end_us = scenario.end_us + max(0, shift_us)
+    return replace(scenario, steps=steps, triggers=triggers, end_us=end_us)
 
 
 def _judge_seed(kind: str, seed: int) -> tuple[Verdict, str]:
