@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.migration import replicas
 from pyredis.cluster.migration.source import Source
 from pyredis.cluster.migration.trimming import Trimmer
@@ -170,6 +171,38 @@ end 4s
 def test_a_late_claim_loses_writes_only_after_the_pause_has_ended(line: str) -> None:
     assert causes(run(SLOW_CLAIM)) == set()
     assert causes(run(SLOW_CLAIM + line)) == {Cause.LATE_CLAIM}
+
+
+SECOND_HAND_CLAIM = """\
+cluster {a1} {b1} {c1}
+config *: ha-extensions keep-keys
+load w to slot 0 by {a1} rate 50 from 2200ms until 4500ms mix none
+at 2500ms move 0 to b1
+when a1 enters stream-eof partition b1 -> a1
+at 3600ms heal
+end 5s
+"""
+"""The source hears of the claim from c1, and keeps its keys until b1 confirms it."""
+
+
+@pytest.mark.slow
+def test_a_late_claim_also_explains_writes_that_the_source_keeps(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = SECOND_HAND_CLAIM + "config a1: cluster-slot-migration-write-pause-timeout 20"
+    assert causes(run(text)) == {Cause.LATE_CLAIM}
+    monkeypatch.setattr(Source, "_pause_writes", lambda source: None)
+    assert "a1 has them, but another node" in violation(run(text))
+
+
+@pytest.mark.slow
+def test_a_source_may_keep_its_keys_until_the_claim_is_confirmed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    assert run(SECOND_HAND_CLAIM).succeeded
+    monkeypatch.setattr(Trimmer, "schedule", never_trim)
+    monkeypatch.setattr(KeepKeys, "on_loss", lambda *arguments, **options: 0)
+    assert "a1 keeps ledger:" in violation(run(SECOND_HAND_CLAIM), "trimmed")
 
 
 @pytest.mark.slow

@@ -400,7 +400,14 @@ class LossAnalysis:
             return None  # It is a replica now, and still has the write.
         if self._model.serves(copy.node, self._client):
             return None
-        return self._model.migration_verdict(self._client) or Verdict.violation(
+        if verdict := self._model.migration_verdict(self._client):
+            return verdict
+        # With ``keep-keys``, the loser of a handoff still has the writes that it is to discard.
+        loss = self._model.handoff_loss(self._client, copy.node, holder.shard)
+        arrived_us = copy.memory.arrived_us[self._client.name][self._write.number]
+        if loss is not None and arrived_us >= loss.since_us:
+            return loss.verdict
+        return Verdict.violation(
             f"{holder.node} has them, but another node serves their slot without them"
         )
 

@@ -7,7 +7,8 @@
               unless it owns the slot or is importing it. Nor does it hide a slot that it owns.
 
 An interrupted move by keys may leave keys behind, so ``trimmed`` ignores the slots that an operator
-has named in CLUSTER SETSLOT.
+has named in CLUSTER SETSLOT. With the extension ``keep-keys``, it applies to a slot only once the
+new owner has confirmed its claim.
 
 It also tolerates one weakness of Redis. A replica of the source learns of a task from its primary's
 stream. If it is promoted while it knows of no running attempt, it keeps the keys of slots that have
@@ -21,6 +22,7 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.migration.outcomes import (
     HandoffStarted,
     MigrationCompleted,
@@ -125,11 +127,18 @@ class MoveChecks:
                 continue  # A replica has the keys of its primary, and trimming waits for a pause.
             task = node.migrations.task
             used = myself.slots | (task.slots if task is not None and task.is_running else 0)
-            if stale := _contents(node, slots.without(moved, used | self._untold[myself.shard_id])):
+            exempt = used | self._untold[myself.shard_id] | _unconfirmed(node)
+            if stale := _contents(node, slots.without(moved, exempt)):
                 key = _show(min(stale))
                 self._run.fail("trimmed", f"{node.name} keeps {key}, but does not own its slot")
             elif hidden := node.engine.ks.hidden_slots & myself.slots:
                 self._run.fail("trimmed", f"{node.name} hides its slots {slots.describe(hidden)}")
+
+
+def _unconfirmed(node: SimClusterNode) -> int:
+    """Return the slots whose keys ``keep-keys`` holds until their new owner's own claim arrives."""
+    extensions = node.cluster.extensions
+    return next((each.unconfirmed for each in extensions if isinstance(each, KeepKeys)), 0)
 
 
 def _contents(node: SimClusterNode, wanted: int) -> _Contents:
