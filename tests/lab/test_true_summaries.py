@@ -77,6 +77,18 @@ def test_the_checker_compares_an_address_that_belongs_to_no_node() -> None:
 
 
 @pytest.mark.slow
+def test_attempts_of_a_move_that_fail_in_different_states_are_told_apart() -> None:
+    retried = case(
+        "cluster 3 x 1; config a1: rdb-key-save-delay 2000000; at 2500ms a1: SET bar 1; "
+        "at 3s b1: CLUSTER MIGRATION IMPORT 5061 5061; at 4s kill a1; end 7s"
+    )
+    told = tell(retried)
+    states = re.findall(r"b1 gave up .* in the state ([\w-]+):", "\n".join(told.summary))
+    assert states == ["accumulate-buffer", "connecting"]
+    assert [*problems(retried, told)] == []
+
+
+@pytest.mark.slow
 def test_suspicions_of_replicas_and_sentinels_are_omitted_first() -> None:
     told = tell(case(f"{GROUP}at 3s partition s3; at 5s kill n1; at 9s heal; end 10s"))
     events = r"marked n1 as down.*became the leader.*NO ONE.*promotion.*sync of.*and \d+ more"

@@ -16,7 +16,9 @@ from pyredis.lab.wording import counted, listed
 from pyredis.lab.world.world import US_PER_MS
 
 _SIMULTANEOUS_US: Final = 100 * US_PER_MS  # Events this close need no separate times.
-_SUBJECT_FIELDS: Final = "group member node_id primary_id leader index first_index replica".split()
+_SUBJECT_FIELDS: Final = (
+    "group member node_id primary_id leader index first_index replica state".split()
+)
 """The fields of a decision that say what it is about."""
 _SLOT_ARGUMENT: Final = re.compile(r"(?<=SLOT )\d+")
 _QUANTITY: Final = re.compile(r"(?<!\w)\d[\d.]*( m?s\b)?")
