@@ -117,7 +117,7 @@ REPETITIONS = {
         "A test with `FakeRedis` needed up to 3.7 % more instructions than in the recorded commit, "
         "nearly all of them in the garbage collector. The job now compares with a later commit.",
     ),
-    ("lost-writes", "665f62a9"): Repetition(
+    ("lost-writes", "d1fc8cdb"): Repetition(
         Attempt.CHECK_CHANGED,
         "During a failover, the harness took the old primary for the current one, and erased the "
         "new one. In the next run, Sentinel promoted a server that was still empty, as Redis' "
@@ -129,12 +129,25 @@ REPETITIONS = {
         "With another, a check demanded that a Sentinel remember a replica that a power loss had "
         "kept it from saving; it no longer does.",
     ),
-    ("harm-cluster", "c18f8778"): Repetition(
+    ("harm-cluster", "37ec22d6"): Repetition(
         Attempt.CHECK_CHANGED,
-        "The job timed out, and three seeds had failed. With one, a delayed claim deleted the only "
-        "copy of a slot's keys; pyredis was repaired. For the second, the lab learned another "
-        "cause of a loss. For the third, the search for the same harm without extensions now also "
-        "shortens an interval by 50 ms.",
+        "Four seeds failed. With two, two checks of atomic moves did not expect the keys that "
+        "`keep-keys` holds until a claim is confirmed; they now do. With the others, the search "
+        "for the same harm without extensions shifted a move but not its faults; it now shifts "
+        "both.",
+    ),
+    ("simulator", "547b291e"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "Two scenarios of a lesson had changed, and had to be recorded on Redis again.",
+    ),
+    ("summaries-course", "164b552d"): Repetition(
+        Attempt.REPAIRED,
+        "A summary counted attempts of a move as similar that had failed in different states.",
+    ),
+    ("lessons", "37ec22d6"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "With one seed, two Sentinels split the vote, and a prediction was wrong. In the lesson's "
+        "scenario, one of them now waits longer.",
     ),
     ("test-failovers", "25e1fa2f"): Repetition(
         Attempt.CHECK_CHANGED,
