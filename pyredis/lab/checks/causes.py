@@ -403,10 +403,10 @@ class LossAnalysis:
         if verdict := self._model.migration_verdict(self._client):
             return verdict
         # With ``keep-keys``, the loser of a handoff still has the writes that it is to discard.
-        loss = self._model.handoff_loss(self._client, copy.node, holder.shard)
-        arrived_us = copy.memory.arrived_us[self._client.name][self._write.number]
-        if loss is not None and arrived_us >= loss.since_us:
-            return loss.verdict
+        if loss := self._model.handoff_loss(self._client, copy.node, holder.shard):
+            arrived_us = copy.memory.arrived_us[self._client.name][self._write.number]
+            if arrived_us >= loss.since_us:
+                return loss.verdict
         return Verdict.violation(
             f"{holder.node} has them, but another node serves their slot without them"
         )
