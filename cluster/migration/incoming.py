@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.protocol.client.replies import Failure, ReplyReader
 from pyredis.replication.incoming_stream import BrokenStreamError, IncomingStream
 
@@ -29,6 +30,23 @@ class Incoming(IncomingStream):
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
         self.has_ended = False  # The channel's last command has run: SNAPSHOT-EOF or STREAM-EOF.
+
+    def apply_for_a_while(self, data: bytes) -> tuple[int, bytes]:
+        """Apply ``data`` for one time slice. Raises BrokenStreamError.
+
+        Return the size of the commands that have run, and the part of ``data`` that is left.
+        A write can take long although it is short, so the clock is read after each one.
+        """
+        clock_ns = self._engine.clock_ns
+        end_ns = clock_ns() + TIME_SLICE_NS
+        size = start = 0
+        while start < len(data) and self.session is not None and clock_ns() < end_ns:
+            # A value may look like the start of a command. Cutting it there does no harm.
+            end = data.find(b"\r\n*", start)
+            end = len(data) if end < 0 else end + len(b"\r\n")
+            size += len(self.apply(data[start:end]))
+            start = end
+        return size, data[start:]
 
     def _discard_replies(self, session: Session) -> None:
         replies = b"".join(session.out)

@@ -39,7 +39,10 @@ class EndAttempt(NamedTuple):
 
 
 class Apply(NamedTuple):
-    """Run the commands in these bytes, and then call ``Target.on_applied`` or ``fail``."""
+    """Run the commands in these bytes, and then call ``Target.on_applied`` or ``fail``.
+
+    On the main channel, stop after a time slice.
+    """
 
     channel: Channel
     data: bytes
@@ -69,7 +72,7 @@ class PauseForHandoff(NamedTuple):
 
 
 class EndStream(NamedTuple):
-    """Send STREAM-EOF when all writes have been sent, and then call ``Source.on_stream_ended``."""
+    """Stop the stream, and send STREAM-EOF."""
 
 
 # Decisions

@@ -216,17 +216,9 @@ class Outgoing:
                 self._engine.push(self.main, command)
 
     def end_stream(self) -> None:
-        """Send STREAM-EOF, as soon as the connection has taken all writes.
-
-        Until then, a broken connection proves that the target will not claim the slots.
-        """
+        """Stop the stream, and send STREAM-EOF."""
         self._stop_feed()
-        if self.unsent_bytes:
-            self.main.refill = self.end_stream
-            return
-        self.main.refill = None
         self._engine.push(self.main, _STREAM_EOF)
-        self._task.on_stream_ended()
 
     def _stop_feed(self) -> None:
         engine = self._engine

@@ -294,14 +294,17 @@ class Migrations(StateMachineComponent):
             self._incoming[channel].open(Address(f"{host}:{port}", ""))
         stream = self._incoming[channel]
         try:
-            size = len(stream.apply(outcome.data))
+            if channel is Channel.MAIN:
+                size, rest = stream.apply_for_a_while(outcome.data)
+            else:
+                size, rest = len(stream.apply(outcome.data)), b""
         except BrokenStreamError as error:
             if task.is_running:
                 reason = f"{channel.value} - A command of the source has failed: {error}"
                 self.perform(task.fail(now_ms, reason))
             return
         if task.is_running:  # One of the commands may have canceled it.
-            self.perform(task.on_applied(now_ms, channel, size, is_end=stream.has_ended))
+            self.perform(task.on_applied(now_ms, channel, size, rest, is_end=stream.has_ended))
 
     def channel_of(self, session: Session) -> Channel | None:
         """Return the channel whose commands a session runs on this target, or None."""

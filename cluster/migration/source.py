@@ -3,7 +3,7 @@
     none --SYNC--> wait-rdbchannel --RDBCHANNEL--> wait-bgsave-start --a child process is free-->
         send-bulk-and-stream --the snapshot is sent--> send-stream
     send-bulk-and-stream, send-stream --an ACK with a small lag--> handoff
-    handoff --all writes and STREAM-EOF are sent--> stream-eof --the target's claim--> completed
+    handoff --an ACK without lag--> stream-eof --the target's claim--> completed
     any attempt --lost, timed out--> failed --the target's next SYNC--> wait-rdbchannel
     any state --CANCEL, a flush, a pause, a new role, another node's claim--> canceled
 
@@ -14,16 +14,21 @@ The source goes on serving the slots, and an attempt that fails changes nothing 
 The *handoff* moves the ownership. While clients write, the target can never have the last write, so
 the source must pause them. It waits until the target lags by no more than
 ``cluster-slot-migration-handoff-max-lag-bytes``, which keeps the pause short. As in Redis, the
-pause applies to the writes to all slots, and reads go on. It ends when the target's claim arrives
-on the cluster bus. The waiting clients then get MOVED, and the source deletes its keys.
+pause applies to the writes to all slots, and reads go on. When the target has applied the last
+write, the source sends STREAM-EOF, which allows the target to claim the slots. The pause ends when
+that claim arrives on the cluster bus. The waiting clients then get MOVED, and the source deletes
+its keys.
 
-If no claim arrives, the source cannot tell whether the target is dead or only slow. Waiting for
-ever would turn the failure of one node into an outage of another. So the source resumes its writes
-after ``cluster-slot-migration-write-pause-timeout``. If the target was only slow, its claim still
-wins, and the writes since the end of the pause are lost. The same holds if the task is canceled
-here after STREAM-EOF, or if this node restarts or is replaced then.
+Waiting for ever would turn the failure of the target into an outage of the source. So the source
+resumes its writes if the target shows no progress for
+``cluster-slot-migration-write-pause-timeout``. Before STREAM-EOF, that only fails the attempt.
+After it, the source cannot tell a dead target from a claim that is late. Such a claim still wins,
+and the writes since the end of the pause are lost. The same holds if the task is canceled here
+after STREAM-EOF, or if this node restarts or is replaced then.
 
-Redis: ``clusterSyncSlotsCommand``, ``asmCron``.
+Redis: ``clusterSyncSlotsCommand``, ``asmCron``. Differs from Redis, which sends STREAM-EOF without
+waiting for the target, and counts the timeout from the start of the pause. There, a target that is
+merely slow claims too late. Here it makes the pause longer, and nothing is lost.
 """
 
 from __future__ import annotations
@@ -84,6 +89,7 @@ class Source(Task):
         self._snapshot_ms = 0  # when it started
         self._catch_up_by_ms = NEVER  # when to give up on a target that does not catch up
         self._paused_ms = 0  # when the handoff began
+        self._lag_bytes = 0  # the smallest lag of the target since then
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due, or None if no timer runs."""
@@ -92,7 +98,7 @@ class Source(Task):
         if self.state is State.WAIT_BGSAVE_START:
             return self._poll_ms
         if self.state in _PAUSED:
-            return self._paused_ms + self.settings.cluster_slot_migration_write_pause_timeout
+            return self._last_io_ms + self.settings.cluster_slot_migration_write_pause_timeout
         return min(self._timeout_at_ms(), self._catch_up_by_ms)
 
     def step(self, now_ms: int, event: Event) -> list[Outcome]:
@@ -152,34 +158,47 @@ class Source(Task):
     # The handoff
 
     def on_ack(self, now_ms: int, target_state: State, applied_bytes: int) -> list[Outcome]:
-        """Handle ACK: begin the handoff if the target has applied nearly all of the stream."""
-        if self.state not in _STREAMING:
-            return []
-        self._last_io_ms = now_ms
+        """Handle ACK, which says how much of the stream the target has applied."""
         lag_bytes = self.stream_bytes - applied_bytes
+        if self.state in _STREAMING:
+            self._last_io_ms = now_ms
+            # While the target applies its buffer, its ACKs are too rare to keep a pause alive.
+            if target_state is State.WAIT_STREAM_EOF:
+                self._consider_handoff(now_ms, lag_bytes)
+        if self.state is State.HANDOFF:
+            self._continue_handoff(now_ms, lag_bytes)
+        return self._take_outcomes()
+
+    def _consider_handoff(self, now_ms: int, lag_bytes: int) -> None:
         lag_max_bytes = self.settings.cluster_slot_migration_handoff_max_lag_bytes
         if lag_bytes <= lag_max_bytes:
             self._out.append(HandoffStarted(*self._identity(), lag_bytes, lag_max_bytes))
-            self._begin_handoff(now_ms)
-        elif target_state is State.WAIT_STREAM_EOF and self._catch_up_by_ms == NEVER:
+            self._set_state(State.HANDOFF)
+            self._paused_ms = now_ms
+            self._lag_bytes = lag_bytes
+            self._pause_writes()
+        elif self._catch_up_by_ms == NEVER:
             # The target has emptied its buffer, but clients may write faster than it follows.
             timeout_ms = self.settings.cluster_slot_migration_sync_buffer_drain_timeout
             self._catch_up_by_ms = now_ms + max(timeout_ms, 2 * (now_ms - self._snapshot_ms))
-        return self._take_outcomes()
-
-    def _begin_handoff(self, now_ms: int) -> None:
-        self._set_state(State.HANDOFF)
-        self._paused_ms = now_ms
-        self._pause_writes()
-        self._out.append(EndStream())
 
     def _pause_writes(self) -> None:
         # A write that we accepted after STREAM-EOF would never reach the target.
         self._out.append(PauseForHandoff())
 
-    def on_stream_ended(self) -> None:
-        """Note that STREAM-EOF is on its way. From now on, the target may claim the slots."""
+    def _continue_handoff(self, now_ms: int, lag_bytes: int) -> None:
+        # Only a smaller lag restarts the timeout, and none does once the lag has reached 0.
+        # So no sequence of ACKs can hold the pause for ever.
+        if lag_bytes < self._lag_bytes:
+            self._lag_bytes = lag_bytes
+            self._last_io_ms = now_ms
+        if lag_bytes <= 0:
+            self._end_stream()
+
+    def _end_stream(self) -> None:
+        # From now on, the target may claim the slots.
         self._set_state(State.STREAM_EOF)
+        self._out.append(EndStream())
 
     def on_connection_lost(self, now_ms: int, channel: Channel) -> list[Outcome]:
         """Handle the loss of a connection that this attempt still needs."""

@@ -16,8 +16,9 @@ cluster's internal secret. Below, the words in capitals are subcommands of CLUST
    the keys, and ends with SNAPSHOT-EOF. The target runs them, but hides the keys from its clients.
 3. Meanwhile the source serves the slots, and sends their writes on the main channel. These must
    follow the snapshot, so they wait in a buffer. If that is full, the channel is not read.
-4. The target applies the buffer, and then each write as it arrives. ACK tells the source how many
-   bytes it has applied. The source pauses its writes when few are missing (``source.py``).
+4. The target applies the buffer, and then the writes as they arrive, one time slice after the
+   other. ACK tells the source how many bytes it has applied. The source pauses its writes when few
+   are missing (``source.py``).
 5. After the last write comes STREAM-EOF. The target now has exactly the source's keys. It claims
    the slots with a new config epoch, which it takes without a vote (``rules/claims.py``).
 
@@ -72,7 +73,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 RETRY_MS: Final = 1000  # the delay before the next attempt, and before another SYNC
-ACK_PERIOD_MS: Final = 100  # while the target waits for STREAM-EOF
+ACK_PERIOD_MS: Final = 100  # while the target waits for STREAM-EOF, and has nothing to apply
 ACK_BYTES: Final = 512 << 10  # the interval of acknowledgements while it applies its buffer
 _AT_ONCE: Final = 0  # as a deadline
 
@@ -92,7 +93,8 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
 }
 """The normal successors of each state. In addition, FAILED and CANCELED may follow any of them."""
 
-_BUFFERING: Final = (State.INIT_RDBCHANNEL, State.ACCUMULATE_BUFFER, State.STREAMING_BUFFER)
+_AWAITING_SNAPSHOT: Final = (State.INIT_RDBCHANNEL, State.ACCUMULATE_BUFFER)
+_APPLYING_WRITES: Final = (State.STREAMING_BUFFER, State.WAIT_STREAM_EOF)
 
 
 class Target(Task):
@@ -126,7 +128,7 @@ class Target(Task):
     def _reset_attempt(self) -> None:
         self._channels: dict[int, Channel] = {}  # by the number of each open link
         self._line = b""  # an incomplete reply. Only one channel waits for a reply at a time.
-        self._buffer: deque[bytes] = deque()  # the writes that cannot be applied yet
+        self._buffer: deque[bytes] = deque()  # the writes that have yet to be applied
         self.buffered_bytes = 0
         self._is_held = False  # the main channel is not being read
         self._applied_bytes = 0  # of the writes on the main channel
@@ -137,13 +139,17 @@ class Target(Task):
         state = self.state
         if state is State.NONE:
             return _AT_ONCE if self._is_ready() else None
-        if state is State.STREAMING_BUFFER:
+        if self._is_applying():
             return _AT_ONCE  # Each tick applies one piece, so clients are served in between.
         if state in (State.FAILED, State.SEND_SYNCSLOTS):
             return self._due_ms
         if state is State.WAIT_STREAM_EOF:
             return min(self._due_ms, self._timeout_at_ms())
         return self._timeout_at_ms()
+
+    def _is_applying(self) -> bool:
+        has_new_writes = self.state is State.WAIT_STREAM_EOF and bool(self._buffer)
+        return has_new_writes or self.state is State.STREAMING_BUFFER
 
     # Events
 
@@ -165,11 +171,12 @@ class Target(Task):
         return self._take_outcomes()
 
     def on_applied(
-        self, now_ms: int, channel: Channel, size: int, *, is_end: bool
+        self, now_ms: int, channel: Channel, size: int, rest: bytes, *, is_end: bool
     ) -> list[Outcome]:
         """Continue after ``Apply`` has run ``size`` bytes of complete commands.
 
-        ``is_end`` says that the last of them was SNAPSHOT-EOF or STREAM-EOF.
+        ``is_end`` says that the last of them was SNAPSHOT-EOF or STREAM-EOF. ``rest`` is the data
+        for which the time slice was too short.
         """
         if channel is Channel.SNAPSHOT:
             if is_end:
@@ -178,10 +185,7 @@ class Target(Task):
             self._set_state(State.TAKEOVER)
             self._out.append(TakeOver(self.slots))
         else:
-            self._applied_bytes += size
-            is_ack_due = self._applied_bytes - self._acked_bytes >= ACK_BYTES
-            if is_ack_due and self.state is State.STREAMING_BUFFER:
-                self._send_ack(now_ms)
+            self._on_writes_applied(now_ms, size, rest)
         return self._take_outcomes()
 
     def on_claimed(self) -> list[Outcome]:
@@ -217,10 +221,10 @@ class Target(Task):
             self._set_state(State.NONE)
         elif state is State.SEND_SYNCSLOTS:
             self._send_sync(now_ms)
-        elif state is State.STREAMING_BUFFER:
+        elif self._is_applying():
             self._apply_next_piece(now_ms)
         elif now_ms >= self._timeout_at_ms():
-            channel = Channel.SNAPSHOT if state in _BUFFERING else Channel.MAIN
+            channel = Channel.SNAPSHOT if state in _AWAITING_SNAPSHOT else Channel.MAIN
             self._fail(now_ms, f"{channel.value} - Connection timeout")
         else:
             self._send_ack(now_ms)
@@ -257,11 +261,11 @@ class Target(Task):
     def _on_data(self, now_ms: int, channel: Channel, data: bytes) -> None:
         """Process input. One read can hold a reply of the handshake, and what follows it."""
         while data and self.is_running:
-            if channel is Channel.MAIN and self.state in _BUFFERING:
+            if channel is Channel.MAIN and self.state in _AWAITING_SNAPSHOT + _APPLYING_WRITES:
                 self._buffer_writes(data)
                 return
             self._last_io_ms = now_ms
-            if self.state in (State.ACCUMULATE_BUFFER, State.WAIT_STREAM_EOF):
+            if self.state is State.ACCUMULATE_BUFFER:
                 self._out.append(Apply(channel, data))
                 return
             data = self._receive_line(now_ms, channel, data)
@@ -321,6 +325,11 @@ class Target(Task):
             self._is_held = True
             self._out.append(Hold(self._link(Channel.MAIN)))
 
+    def _resume(self) -> None:
+        if self._is_held:
+            self._is_held = False
+            self._out.append(Resume(self._link(Channel.MAIN)))
+
     def _on_snapshot_end(self) -> None:
         link = self._link(Channel.SNAPSHOT)
         del self._channels[link]
@@ -330,15 +339,27 @@ class Target(Task):
         self.snapshot_state = SnapshotState.COMPLETED
 
     def _apply_next_piece(self, now_ms: int) -> None:
+        self._last_io_ms = now_ms
         if self._buffer:
             piece = self._buffer.popleft()
             self.buffered_bytes -= len(piece)
             self._out.append(Apply(Channel.MAIN, piece))
-            return
-        self._set_state(State.WAIT_STREAM_EOF)
-        self._out.append(Resume(self._link(Channel.MAIN)))
-        self._last_io_ms = now_ms
-        self._send_ack(now_ms)
+        else:
+            self._set_state(State.WAIT_STREAM_EOF)
+            self._resume()
+            self._send_ack(now_ms)
+
+    def _on_writes_applied(self, now_ms: int, size: int, rest: bytes) -> None:
+        self._applied_bytes += size
+        if rest:
+            self._buffer.appendleft(rest)
+            self.buffered_bytes += len(rest)
+        if self.state is State.WAIT_STREAM_EOF:
+            self._send_ack(now_ms)  # A paused source waits only as long as it sees progress.
+            if not self._buffer:
+                self._resume()
+        elif self._applied_bytes - self._acked_bytes >= ACK_BYTES:
+            self._send_ack(now_ms)
 
     def _send_ack(self, now_ms: int) -> None:
         self._send(Channel.MAIN, b"ACK", self.state.value.encode(), b"%d" % self._applied_bytes)

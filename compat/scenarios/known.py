@@ -32,6 +32,8 @@ KNOWN: dict[str, str] = {
     "needs 1.5 s more. Both sides have outages of about 2.7 s and of 4.2 s",
     "pitfall/stale-client/cure": "the client asks again at about 5.4 s and 6.5 s, and both sides "
     "promote within 0.3 s of the first; so each loses 22 writes in some runs, and 32 in others",
+    "loss-late-claim": "both sides lose writes, but the pause is 1.5 s longer here, because "
+    "the source waits until the target has acknowledged the last write",
     "cluster/open-slots": "on real processes, 'repair' cannot wait for the liveness checks, and "
     "begins before Redis has held its election",
 }

@@ -598,7 +598,12 @@ class Settings:
         note="Measures `cpu`, `net` or both, which slows down every command; not memory.",
     )
     cluster_slot_migration_handoff_max_lag_bytes: int = size(1 << 20)
-    cluster_slot_migration_write_pause_timeout: int = number(10_000, 0, LONG_MAX)
+    cluster_slot_migration_write_pause_timeout: int = number(
+        10_000,
+        0,
+        LONG_MAX,
+        note="Counts from the target's last progress. In Redis, it limits the whole pause.",
+    )
     cluster_slot_migration_sync_buffer_drain_timeout: int = number(60_000, 0, LONG_MAX, hidden=True)
     cluster_slot_migration_max_archived_tasks: int = number(32, 1, hidden=True)
     cluster_link_sendbuf_limit: int = size(0, 0, ULONG_MAX)

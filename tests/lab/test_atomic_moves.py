@@ -133,7 +133,7 @@ def test_expiry_in_a_hidden_slot_fails_a_check(monkeypatch: pytest.MonkeyPatch) 
         when b1 enters wait-stream-eof after 1ms a1: PERSIST bar
         at 3100ms release a1 -> b1
         expect b1: GET bar == 1
-        end 3700ms
+        end 4200ms
     """
     assert run(text).succeeded
     cycle = ActiveExpire.run

@@ -357,7 +357,7 @@ class Group:
             wire.opener.deliver(Lost(wire.link, "cut"))
         if closed_by is wire.opener:
             while wire.up and wire.server.up and not wire.held:
-                self._up(wire)
+                self.send_up(wire)
         if closed_by is not wire.server and wire.server.up:
             wire.server.batch(lambda: wire.server.engine.disconnect(wire.session))
         wire.session.connection = None
@@ -371,7 +371,8 @@ class Group:
             queue.append(data[size:])
         return data[:size]
 
-    def _up(self, wire: Wire) -> None:
+    def send_up(self, wire: Wire) -> None:
+        """Deliver the next bytes that the connecting side has sent."""
         data = self._cut_off(wire.up)
         wire.server.batch(lambda: wire.server.engine.feed(wire.session, data))
 
@@ -405,7 +406,7 @@ class Group:
             if wire.held:
                 continue
             if wire.up and wire in self.wires:
-                self._up(wire)
+                self.send_up(wire)
                 moved = True
             if wire.down and wire in self.wires and wire.room != 0 and not wire.unread:
                 self._down(wire)

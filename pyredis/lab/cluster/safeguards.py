@@ -121,6 +121,7 @@ def no_write_pause(duration_ms: int) -> PauseWrites:
 
 def no_handoff_pause(source: Source) -> None:
     """Pause no writes, so that the source of an atomic move accepts them after STREAM-EOF."""
+    source._end_stream()  # A target that follows a running stream might never have all of it.
 
 
 def inherit_no_open_slots(open_slots: OpenSlots, primary: KnownNode) -> None:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 _ACK: Final = "SYNCSLOTS ACK"
 _STREAM_ENDS: Final = {
     b"SNAPSHOT-EOF": "ended the snapshot for {}",
-    b"STREAM-EOF": "sent its last write to {}, which may now claim the slots",
+    b"STREAM-EOF": "ended the stream for {}, which has all writes and may now claim the slots",
 }
 
 
