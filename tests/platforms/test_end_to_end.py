@@ -154,6 +154,23 @@ def test_full_sync_over_tls_during_writes(tmp_path: Path) -> None:
             assert client.call("GET", "binary") == BINARY
 
 
+@pytest.mark.needs("openssl")
+@pytest.mark.parametrize("tls", ["no", "yes"])
+def test_migrate(tmp_path: Path, tls: str) -> None:
+    cert, tls_port = self_signed_certificate(tmp_path), local.free_port()
+    files = ("--tls-cert-file", cert, "--tls-ca-cert-file", cert)
+    with (
+        new_server(*files, "--tls-cluster", tls) as source,
+        new_server(*files, "--tls-port", tls_port) as target,
+    ):
+        fill(source)
+        port = tls_port if tls == "yes" else target.port
+        for key in ("binary", "hash", "stream"):
+            assert source.call("MIGRATE", local.HOST, port, key, 0, 30_000) == "OK"
+        assert target.call("GET", "binary") == BINARY
+        assert target.call("DBSIZE") == 3
+
+
 def test_clients_scripts_and_cli() -> None:
     with new_server("--busy-reply-threshold", 50) as server, contextlib.ExitStack() as stack:
         for _ in range(600):  # ``select.select`` on Windows takes 512

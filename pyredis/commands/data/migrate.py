@@ -8,7 +8,8 @@ in transit. The connection uses TLS if ``tls-cluster`` is set, even outside a cl
 As in Redis, a target that rejects AUTH or SELECT may still have restored the keys, although they
 are also kept here.
 
-Differs from Redis: each MIGRATE opens its own connection; Redis caches it for ten seconds.
+Differs from Redis: each MIGRATE opens its own connection, and ends it with a reset. Redis keeps it
+for ten seconds.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable
 
 from pyredis.base.log_levels import LogLevel
-from pyredis.base.system import console, linux, processes, usage
+from pyredis.base.system import console, linux, processes, sockets, usage
 from pyredis.base.version import REDIS_VERSION
 from pyredis.engine.host import CpuUse, Crash, Host, MemoryUse
 
@@ -131,6 +131,9 @@ class ProcessHost(Host):
             connection = socket.create_connection((host, port), step_s)
         except socket.gaierror as error:
             raise LookupError(host) from error
+        # After an orderly close, the local port stays in use for a minute (TIME_WAIT). A reshard
+        # runs so many MIGRATEs in that time that no port would be left.
+        sockets.reset_on_close(connection)
         if not tls:
             return TcpLine(connection, step_s)
         with connection:  # the TLS socket takes over the descriptor

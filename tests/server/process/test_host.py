@@ -119,6 +119,15 @@ def test_a_peer_has_one_step_of_time_for_each_64_kb_and_each_line() -> None:
     assert sock.settimeout.mock_calls == [call(2), call(1)]
 
 
+def test_a_connection_ends_with_a_reset_so_that_its_port_is_free_at_once() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        line = new_host().dial(*listener.getsockname(), 10_000)
+        with listener.accept()[0] as peer:
+            line.close()
+            with pytest.raises(ConnectionResetError):
+                peer.recv(1)
+
+
 @pytest.mark.unix("runs a shell, and sends signals")
 def test_programs_report_their_status_or_their_signal() -> None:
     ends: dict[int, tuple[int, int]] = {}
