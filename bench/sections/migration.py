@@ -13,7 +13,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
@@ -37,6 +37,7 @@ _BYSTANDER_PAUSE_S: Final = 0.002
 _POLL_S: Final = 0.05
 _TIMEOUT_S: Final = 600
 _TIME: Final = "atomic: time, ms"
+_HASHES_TIME: Final = "atomic, hashes: time, ms"
 
 Figures = dict[str, float]
 
@@ -49,8 +50,8 @@ def table(targets: Sequence[Target], rounds: int, keys: int, cores: set[int]) ->
         return Table(title, [])
     results: dict[str, list[Figures]] = {target.name: [] for target in targets}
     for _, target in itertools.product(range(rounds), targets):
-        figures = _atomically(target, keys, cores) | _key_by_key(target, keys, cores)
-        results[target.name].append(figures)
+        figures = _atomically(target, keys, cores) | _hashes(target, keys, cores)
+        results[target.name].append(figures | _key_by_key(target, keys, cores))
     theirs, ours = results.values()
     lines = []
     for row in ours[0]:
@@ -60,10 +61,16 @@ def table(targets: Sequence[Target], rounds: int, keys: int, cores: set[int]) ->
             columns[f"{name} median"] = statistics.median(values)
             columns[f"{name} max"] = max(values)
         lines.append(Line(row, columns))
-    ratios = [own[_TIME] / other[_TIME] for own, other in zip(ours, theirs, strict=True)]
+
+    def ratio_text(row: str) -> str:
+        ratios = [own[row] / other[row] for own, other in zip(ours, theirs, strict=True)]
+        return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
     note = (
-        f"The keys are in {SLOTS:,} slots. In {rounds} rounds, the ratio of the atomic times was "
-        f"{min(ratios):.2f} to {max(ratios):.2f}, with a median of {statistics.median(ratios):.2f}."
+        f"The keys are in {SLOTS:,} slots. They are short strings, except in the row for hashes, "
+        "where each has two fields."
+        f"\nIn {rounds} rounds, the median ratio of the atomic times was {ratio_text(_TIME)} for "
+        f"strings, and {ratio_text(_HASHES_TIME)} for hashes."
         "\nEach server reports its own write pause and buffer. The buffers are not comparable: "
         "Redis counts the blocks that it has allocated, and pyredis the bytes that are waiting."
     )
@@ -74,13 +81,9 @@ def table(targets: Sequence[Target], rounds: int, keys: int, cores: set[int]) ->
 
 
 def _atomically(program: Target, keys: int, cores: set[int]) -> Figures:
-    """The time is from the request until the target reports that it has the slots."""
     with _cluster(program, keys, cores) as (source, target), _load(source, target) as waits:
-        started_s = time.perf_counter()
-        task_id = target.call("CLUSTER", "MIGRATION", "IMPORT", 0, SLOTS - 1).decode()
-        imported = _completed(target, task_id)
-        elapsed_ms = (time.perf_counter() - started_s) * 1000
-        exported = _completed(source, task_id)
+        imported, elapsed_ms = _import(target)
+        exported = _completed(source, imported.id)
         local.wait_until(lambda: _has_trimmed(source), _TIMEOUT_S, poll_s=_POLL_S)
         peak_bytes = int(target.info("memory")["mem_cluster_slot_migration_input_buffer_peak"])
     return {
@@ -91,6 +94,13 @@ def _atomically(program: Target, keys: int, cores: set[int]) -> Figures:
         "atomic: longest wait on the target, ms": waits["target"],
         "atomic: peak of the target's buffer, KiB": peak_bytes / 1024,
     }
+
+
+def _hashes(program: Target, keys: int, cores: set[int]) -> Figures:
+    """Each small collection needs a command of its own, while one MSET carries many strings."""
+    with _cluster(program, keys, cores, _add_hashes) as (source, target), _load(source, target):
+        _, elapsed_ms = _import(target)
+    return {_HASHES_TIME: elapsed_ms}
 
 
 def _key_by_key(program: Target, keys: int, cores: set[int]) -> Figures:
@@ -106,6 +116,13 @@ def _key_by_key(program: Target, keys: int, cores: set[int]) -> Figures:
         "key by key: longest wait on the source, ms": waits["source"],
         "key by key: longest wait on the target, ms": waits["target"],
     }
+
+
+def _import(target: Server) -> tuple[Task, float]:
+    """Return the task, and the milliseconds from the request until the target has the slots."""
+    started_s = time.perf_counter()
+    task_id = target.call("CLUSTER", "MIGRATION", "IMPORT", 0, SLOTS - 1).decode()
+    return _completed(target, task_id), (time.perf_counter() - started_s) * 1000
 
 
 def _completed(node: Server, task_id: str) -> Task:
@@ -146,8 +163,21 @@ def _has_command(program: Target, cores: set[int]) -> bool:
     return True
 
 
+def _add_strings(client: Client, names: Sequence[bytes]) -> None:
+    client.call("MSET", *itertools.chain.from_iterable((name, 0) for name in names))
+
+
+def _add_hashes(client: Client, names: Sequence[bytes]) -> None:
+    client.pipeline(("HSET", name, "name", name, "seen", 1) for name in names)
+
+
 @contextmanager
-def _cluster(program: Target, keys: int, cores: set[int]) -> Iterator[tuple[Server, Server]]:
+def _cluster(
+    program: Target,
+    keys: int,
+    cores: set[int],
+    add_keys: Callable[[Client, Sequence[bytes]], None] = _add_strings,
+) -> Iterator[tuple[Server, Server]]:
     """Yield a source with the keys, and a target. Afterwards, check that all keys have moved."""
     with _node(program, cores) as source, _node(program, cores) as target:
         source.call("CLUSTER", "ADDSLOTSRANGE", *_SOURCE_SLOTS)
@@ -156,9 +186,10 @@ def _cluster(program: Target, keys: int, cores: set[int]) -> Iterator[tuple[Serv
         source.call("CLUSTER", "MEET", local.HOST, target.port, bus_port)
         local.wait_until(lambda: is_converged([source, target]))
         keys_per_slot = keys // SLOTS
-        for slot in range(SLOTS):
-            pairs = ((_key(slot, number), 0) for number in range(keys_per_slot))
-            source.call("MSET", *itertools.chain.from_iterable(pairs))
+        with source.connect() as client:
+            for slot in range(SLOTS):
+                client.call("SET", _key(slot, 0), 0)  # the counter that the load increments
+                add_keys(client, [_key(slot, number) for number in range(1, keys_per_slot)])
         yield source, target
         moved = sum(target.call("CLUSTER", "COUNTKEYSINSLOT", slot) for slot in range(SLOTS))
         if moved != keys_per_slot * SLOTS:

@@ -1,12 +1,16 @@
 """The snapshot of a migration: the keys of some slots, as the commands that create them.
 
     short strings       one MSET for many of a slot, since a command costs more than such a key
-    small collections   one RESTORE each, which keeps every detail, such as a consumer's idle time
     values of modules   one RESTORE each
+    small streams, arrays and skiplists
+                        one RESTORE each, which keeps every detail, such as a consumer's idle time
     all others          as in a rewritten AOF, so that no command keeps the target busy for long
 
 PEXPIREAT follows for each key with a TTL. Keys that have expired are included, since the stream
 will have their DEL.
+
+Differs from Redis, which also uses RESTORE for small hashes, lists, sets and sorted sets. Here that
+would take about twice as long as their commands.
 """
 
 from __future__ import annotations
@@ -17,7 +21,6 @@ from pyredis.cluster.server import keys
 from pyredis.data.datatypes.base import ITEMS_MAX
 from pyredis.data.datatypes.module_type import ModuleType
 from pyredis.data.datatypes.registry import type_of
-from pyredis.data.structures.strings import STRING_TYPES
 from pyredis.persistence.rdb.payload import dump
 from pyredis.protocol.resp import encode_command
 
@@ -29,6 +32,7 @@ if TYPE_CHECKING:
 RESTORE_ELEMENTS_MAX: Final = 512
 SHORT_STRING_BYTES: Final = 1024
 END: Final = encode_command((b"CLUSTER", b"SYNCSLOTS", b"SNAPSHOT-EOF"))
+_SENT_AS_COMMANDS: Final = frozenset((b"string", b"hash", b"list", b"set", b"zset"))
 
 
 def commands(
@@ -70,7 +74,9 @@ def _page_commands(db: Database, names: list[bytes], rdb_version: int) -> Iterat
 
 
 def _is_restored(value: Value) -> bool:
-    if type(value) in STRING_TYPES:
-        return False
     datatype = type_of(value)
+    # ZADD would rebuild a skiplist from a listpack, in which the score -0 becomes 0.
+    is_skiplist = datatype.name == b"zset" and datatype.hash_table(value) is not None
+    if datatype.name in _SENT_AS_COMMANDS and not is_skiplist:
+        return False
     return isinstance(datatype, ModuleType) or datatype.length(value) <= RESTORE_ELEMENTS_MAX

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from itertools import cycle
+from itertools import chain, cycle
 from pathlib import Path
+from random import Random
 from threading import Event, Thread
 from typing import Final
 
@@ -240,7 +241,7 @@ def mixed(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Deployment
 def write_all_types(node: Member) -> list[str]:
     """Write small and large values with deadlines to a slot of ``MOVED``. Return their keys."""
     keys = []
-    for size in (3, 700):  # Up to 512 elements are sent with RESTORE.
+    for size in (3, 700):  # Redis sends up to 512 elements with RESTORE.
         once, twice = range(size), [number // 2 for number in range(2 * size)]
         items, members, fields, scores, stream = (f"{{b}}{size}:{name}" for name in "lshzx")
         node.call("RPUSH", items, *once)
@@ -257,14 +258,52 @@ def write_all_types(node: Member) -> list[str]:
     return keys
 
 
-def contents(node: Member, keys: list[str]) -> list[object]:
+def write_random_collections(node: Member) -> list[str]:
+    """Write collections of awkward elements, with sizes around the limits. Return their keys."""
+    rng = Random(1)
+    numbers = [b"%d" % number for number in (*range(-300, 300), 2**63 - 1, -(2**63))]
+    words = [b"", b"007", b"-0", b"1.0", b"\r\n*", b"\0\xff", b"x" * 64, *numbers]
+    scores = ["inf", "-inf", "0.1", "5e-324", "1e308", "9007199254740993", "1", "1"]
+    keys = []
+    for number in range(30):
+        pool = rng.choice([numbers, words, [b"x" * 65, *words]])
+        size = rng.choice([1, 2, 9, 64, 65, 128, 129, 512, 513])
+        elements = rng.sample(pool[: size + 3], size)
+        items, members, fields, ranks = (f"{{b}}random {number}:{name}" for name in "lshz")
+        node.call("RPUSH", items, *rng.choices(elements, k=size))
+        node.call("SADD", members, *elements)
+        node.call("HSET", fields, *chain(*zip(elements, reversed(elements), strict=True)))
+        for field in elements[: rng.randrange(3)]:
+            node.call("HPEXPIRE", fields, rng.randrange(10**6, 10**9), "FIELDS", 1, field)
+        # Redis, too, can drop the sign of -0 when it moves more than 512 elements.
+        possible = [*scores, "-0"] if size <= 512 else scores
+        node.call("ZADD", ranks, *chain(*((rng.choice(possible), each) for each in elements)))
+        keys += [items, members, fields, ranks]
+    for key in rng.sample(keys, len(keys) // 2):
+        node.call("PEXPIRE", key, rng.randrange(10**6, 10**9))
+    return keys
+
+
+def contents(node: Member, keys: list[str]) -> dict[str, list[object]]:
+    """Return all that a client can find out about each key."""
     node.call("READONLY")
-    return [node.call("DEBUG", "DIGEST-VALUE", *keys), [node.call("PEXPIRETIME", k) for k in keys]]
+    return {key: details(node, key) for key in keys}
+
+
+def details(node: Member, key: str) -> list[object]:
+    kind, encoding = node.call("TYPE", key), node.call("OBJECT", "ENCODING", key)
+    found = [kind, encoding, node.call("DEBUG", "DIGEST-VALUE", key), node.call("PEXPIRETIME", key)]
+    if kind == "hash":
+        fields = sorted(node.call("HKEYS", key))
+        found.append(node.call("HPEXPIRETIME", key, "FIELDS", len(fields), *fields))
+    if encoding in (b"listpack", b"intset") and kind in ("hash", "set"):
+        found.append(node.call("HKEYS" if kind == "hash" else "SMEMBERS", key))  # for the order
+    return found
 
 
 def test_slots_move_between_the_two_kinds_under_load(mixed: Deployment) -> None:
     source, target = mixed.source, mixed.target
-    keys = write_all_types(source.primary)
+    keys = write_all_types(source.primary) + write_random_collections(source.primary)
     before = contents(source.primary, keys)
     source.primary.call("CONFIG", "SET", "rdb-key-save-delay", 5000)
     with mixed.load():
