@@ -210,7 +210,7 @@ class Database:
         """Return whether a key's expiry time has passed, without deleting the key."""
         if key not in self.expires or self.expires[key] >= self.ks.now_ms:
             return False
-        self.ks.note_hidden(self, key)  # for a server that must delete such keys afterwards
+        self.ks.note_seen_expired(self, key)  # for a server that must delete such keys afterwards
         return True
 
     def track_field_expiry(self, key: bytes, value: Value) -> None:

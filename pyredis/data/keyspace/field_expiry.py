@@ -65,7 +65,7 @@ def unexpired(db: Database, key: bytes, value: Hash) -> dict[bytes, bytes]:
     now_ms = db.ks.now_ms
     if next_ms is None or next_ms >= now_ms:
         return value.fields
-    db.ks.note_hidden(db, key)
+    db.ks.note_seen_expired(db, key)
     when = deadlines.when
     return {
         field: content

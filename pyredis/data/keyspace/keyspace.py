@@ -37,7 +37,6 @@ class Keyspace:
         "free",
         "has_feeds",
         "headroom_bytes",
-        "hidden",
         "hidden_slots",
         "hits",
         "ignore_expiry",
@@ -60,6 +59,7 @@ class Keyspace:
         "ready",
         "replays_exactly",
         "rng",
+        "seen_expired",
         "shows_expired",
         "stale_at_ns",
         "tracked",
@@ -99,8 +99,8 @@ class Keyspace:
 
         # Raft
         self.is_raft_leader = False
-        # The keys in which the leader has hidden something as expired, and has yet to delete it.
-        self.hidden: dict[tuple[Database, bytes], None] = {}
+        # The keys in which the leader has treated something as expired, and has yet to delete it.
+        self.seen_expired: dict[tuple[Database, bytes], None] = {}
         # Every member must reach the same data by the effects of a command, also where a replica of
         # Redis may differ.
         self.replays_exactly = False
@@ -241,14 +241,14 @@ class Keyspace:
             return keys
         return [key for key in keys if not self.in_hidden_slot(key)]
 
-    def note_hidden(self, db: Database, key: bytes) -> None:
+    def note_seen_expired(self, db: Database, key: bytes) -> None:
         """Record that a key, or a field of it, was treated as expired but was not deleted.
 
         Only a Raft leader needs to know. It deletes these afterwards, because a successor with a
         slower clock would show them to clients again.
         """
         if self.is_raft_leader:
-            self.hidden[db, key] = None
+            self.seen_expired[db, key] = None
 
     def expire_argv(self, key: bytes) -> Argv:
         """Return the DEL or UNLINK command that propagates the expiry of a key."""

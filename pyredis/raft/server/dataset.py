@@ -56,7 +56,7 @@ class Effects:
         engine = self._engine
         engine.feeds[:] = [self] if is_primary else []
         engine.ks.is_raft_leader = is_primary
-        engine.ks.hidden.clear()
+        engine.ks.seen_expired.clear()
         engine.role = "master" if is_primary else "replica"
         engine.update_observers()
         engine.refresh_all()
@@ -69,18 +69,18 @@ class Effects:
             self.pieces.append(encode_command((b"SELECT", b"%d" % db_index)))
         self.pieces.append(wire)
 
-    def delete_hidden(self) -> None:
-        """Delete what a command has hidden as expired. The next leader's clock may be slower."""
+    def delete_seen_expired(self) -> None:
+        """Delete what a command has seen as expired. The next leader's clock may be slower."""
         ks = self._engine.ks
         if not self._engine.expire.enabled:  # DEBUG SET-ACTIVE-EXPIRE 0
-            ks.hidden.clear()
-        while ks.hidden:
-            db, key = next(iter(ks.hidden))
+            ks.seen_expired.clear()
+        while ks.seen_expired:
+            db, key = next(iter(ks.seen_expired))
             if db.is_expired(key):
                 db.delete_expired(key)
             else:
                 delete_all_expired(db, key)
-            del ks.hidden[db, key]
+            del ks.seen_expired[db, key]
             self._engine.close_unit()
 
     def seal(self) -> bytes | None:

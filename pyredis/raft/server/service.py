@@ -408,7 +408,7 @@ class Service(StateMachineComponent):
 
     def _end_batch(self) -> None:
         if self.is_serving:
-            self.effects.delete_hidden()
+            self.effects.delete_seen_expired()
         if not self.flush():
             return
         self.output.release()
