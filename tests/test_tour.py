@@ -47,6 +47,13 @@ expect reply moved contains ASK
 expect owner 5061 == b1
 end 5s
 """
+ATOMIC_MOVE = """
+cluster 3 x 1
+at 3s a1: SET bar 1
+at 3100ms move 5061 to b1
+expect owner 5061 == b1
+end 4s
+"""
 
 
 def stops(text: str) -> list[str]:
@@ -74,8 +81,9 @@ def first_calls(called: list[str], first: str, event: str) -> list[str]:
         ("One failover", FAILOVER, "start"),
         ("One failover in a cluster", CLUSTER_FAILOVER, "set_health"),
         ("One slot's move", SLOT_MOVE, "setslot"),
+        ("One atomic move", ATOMIC_MOVE, "Target._begin_attempt"),
     ],
-    ids=["eviction", "failover", "cluster", "slot"],
+    ids=["eviction", "failover", "cluster", "slot", "atomic move"],
 )
 def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -> None:
     tour = stops(TOURS[title])

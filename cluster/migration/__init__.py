@@ -5,6 +5,10 @@ writes since the snapshot. Meanwhile the source serves them, and the target hide
 target has nearly caught up, the source pauses writes, and the target claims the slots. So a key is
 never half here and half there, and clients see only MOVED.
 
+For a time, both shards have the keys, and the shard that does not own the slots must *trim* them:
+delete its copy. A node that may have such a copy lists the slots in ``Cluster.transit_slots``, so
+that it still deletes the copy after a restart or a promotion.
+
 Begin with the two state machines, which do no I/O:
 
     target.py     the target's side, with the messages of the protocol

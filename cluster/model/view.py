@@ -141,7 +141,10 @@ class Cluster:
 
         # Slots (claims.py; owners change only through ``assign``)
         self.table = SlotTable()
-        self.transit_slots = 0  # slots of which this node may have a mere copy (``migration/``)
+        # The slots in transit: an atomic migration is moving them, or has moved them, so our keys
+        # in them may be only a copy. If we restart or are promoted, we delete those keys unless
+        # we own the slots. nodes.conf keeps this bitmap.
+        self.transit_slots = 0
         self.trimmed_slots = 0  # on a replica: its primary has trimmed them before we saw a claim
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
