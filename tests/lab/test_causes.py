@@ -52,6 +52,17 @@ def test_each_protocol_cause_has_a_built_in_scenario(cause: Cause) -> None:
     assert cause in causes(run((SHIPPED / f"loss-{cause.value}.txt").read_text()))
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("name", ["late-claim", "overruled-claim", "unreplicated-import"])
+def test_the_scenario_of_an_atomic_move_loses_nothing_without_the_move(name: str) -> None:
+    lines = (SHIPPED / f"loss-{name}.txt").read_text().splitlines()
+    kept = [each for each in lines if not each.startswith("expect") and "move 0 to" not in each]
+    outcome = run("\n".join(kept))
+    assert outcome.succeeded
+    assert outcome.counters["acked"] > 0
+    assert not outcome.lost
+
+
 # not-replicated
 
 
