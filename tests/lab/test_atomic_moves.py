@@ -16,6 +16,7 @@ from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
+from pyredis.lab.story.explanation import explain
 from pyredis.lab.story.recorder import record
 from pyredis.testbed.run import SimulationOnlyError, check_possible
 from tests.lab.losses import causes, deletes, run, violation
@@ -90,6 +91,18 @@ def test_the_story_has_the_messages_and_the_decisions() -> None:
     """.split()
     assert list(dict.fromkeys(name for name in names if name in wanted)) == wanted
     assert "slot data" in {series["name"] for series in story["heartbeats"]}
+
+
+def test_the_explanation_of_a_handoff_has_the_pause_and_the_hidden_copy() -> None:
+    _, story = record(parse_scenario(MOVED), 1, Runner())
+    handoff = next(event for event in story["events"] if event.get("rule") == "HandoffStarted")
+    during, after = (
+        "\n".join(explain(story, time_us)) for time_us in (handoff["time"], story["end"])
+    )
+    assert "migrating 0-0 to b1; writes paused" in during
+    assert "importing 0-0 from a1; has a hidden copy of 1 key" in during
+    assert "writes paused" not in after
+    assert "hidden" not in after
 
 
 # Planted defects. That of the write pause is the safeguard "handoff-pause".

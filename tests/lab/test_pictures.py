@@ -145,6 +145,98 @@ def test_a_key_moves_and_a_client_is_sent_after_it(show: Open) -> None:
     assert all("one key, two values!" in shown(page, name) for name in ("a1", "b1"))
 
 
+ATOMIC_MOVE = """cluster {a1} {b1,b2} {c1}
+config a1: rdb-key-save-delay 4000000
+config a1: cluster-slot-migration-write-pause-timeout 500
+at 3s a1: SET bar old
+at 4s b1: CLUSTER MIGRATION IMPORT 5061 5061
+at 7500ms a1: SET bar new
+end 11s
+"""
+
+
+def chips(page: Any, name: str) -> list[str]:
+    """Return the keys on a card, with the hidden ones in parentheses."""
+    return [
+        f"({each.text_content()})"
+        if "hidden" in each.get_attribute("class")
+        else each.text_content()
+        for each in card(page, name).locator(".key").all()
+    ]
+
+
+def tags(page: Any) -> list[str]:
+    return list(page.locator(".card .tag").all_text_contents())
+
+
+def test_an_atomic_move_from_the_hidden_copy_to_the_deletion(show: Open) -> None:
+    moving = recorded(
+        f"{ATOMIC_MOVE}at 7900ms delay b1 -> {{a1,c1}} 100ms\n"
+        "when a1 enters stream-eof after 10ms a1: SET bar late -> held\n"
+        "when b1 enters completed after 20ms b1: SET bar newest"
+    )
+    page = show(moving, inspector=False)
+    assert now(page) == [
+        pytest.approx(first(moving, "a1 paused its writes")["time"] / 1e6, abs=1e-3)
+    ]
+    go(page, "t=5")
+    assert "hidden copy: empty" in shown(page, "b1")
+    assert "hidden" not in shown(page, "a1")
+
+    go(page, "t=7.6")
+    assert [chips(page, name) for name in ("a1", "b1", "b2")] == [
+        ["bar = new"],
+        ["(bar = old)"],
+        ["(bar = old)"],
+    ]
+    assert "hidden copy: 1 key" in shown(page, "b1")
+    assert tags(page) == []
+
+    go(page, f"t={first(moving, 'b1 claimed')['time'] / 1e6 + 0.05}")
+    assert [chips(page, name) for name in ("a1", "b1")] == [["bar = new"], ["bar = newest"]]
+    assert "claimed slot 5061" in shown(page, "b1")
+    assert tags(page) == ["writes paused"]
+    assert "writes paused" in shown(page, "a1")
+    assert "SET bar late  (waits)" in page.locator(".console").text_content()
+    assert page.locator(".rival").count() == 0
+
+    go(page, "t=9")
+    assert [chips(page, name) for name in ("a1", "b1")] == [[], ["bar = newest"]]
+    assert "deleted its copy: 1 key" in shown(page, "a1")
+    assert "claimed" not in shown(page, "a1")
+    assert "waits" not in page.locator(".console").text_content()
+    assert tags(page) == []
+
+    go(page, "t=11")
+    assert "deleted" not in shown(page, "a1")
+
+
+def test_a_late_claim_makes_two_primaries_when_the_pause_ends(show: Open) -> None:
+    late = story("loss-late-claim")
+    page = show(late, inspector=False)
+    assert "a1 deleted its copy" in page.locator(".caption p").text_content()
+    resumed_s = first(late, "resumed its writes")["time"] / 1e6
+    go(page, f"t={resumed_s - 0.001}")
+    assert "claimed slot 0" in shown(page, "b1")
+    assert tags(page) == ["writes paused"]
+    go(page, f"t={resumed_s + 0.001}")
+    assert tags(page) == ["two primaries!", "two primaries!"]
+    # The only key is the client's ledger, so no note on further keys follows its chip.
+    assert "ledger:" in shown(page, "a1")
+    assert "+" not in shown(page, "a1")
+
+
+def test_a_pause_does_not_excuse_a_claim_that_will_lose(show: Open) -> None:
+    """b1 is the paused one, but has the greater epoch. So a1 accepts writes that will be lost."""
+    paused = recorded(
+        f"{ATOMIC_MOVE}when a1 enters stream-eof partition b1 -> {{a1,b2,c1}}\n"
+        "at 9s b1: CLIENT PAUSE 1000 WRITE"
+    )
+    page = show(paused, inspector=False)
+    go(page, "t=9.5")
+    assert tags(page) == ["two primaries!", "two primaries!"]
+
+
 def test_steps_of_the_same_time_share_a_label(show: Open) -> None:
     page = show(recorded("nodes n1 n2\nat 1s kill {n1,n2}\nat 2s start n1\nend 3s"))
     assert page.locator(".mark.fault text").all_text_contents() == ["kill n1, n2", "start n1"]

@@ -214,3 +214,9 @@ def test_each_line_has_its_kind(holds: bool | None, kind: str) -> None:
     history = {"verdicts": [{"holds": holds, "headline": "linearizable", "culprits": []}]}
     kinds = [line["kind"] for line in summary(story(outages=[outage("w", 5)], history=history))]
     assert kinds == ["heading", "event", "outage", "phase", "loss-total", kind]
+
+
+def test_the_deletions_of_two_nodes_do_not_share_a_line() -> None:
+    """One of them may be the target after a failed attempt, and the other the source."""
+    deletions = (decision(S, node, "SlotsTrimmed") for node in "ba")
+    assert happened(*deletions) == ["b SlotsTrimmed", "a SlotsTrimmed"]

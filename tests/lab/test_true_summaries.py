@@ -88,6 +88,64 @@ def test_attempts_of_a_move_that_fail_in_different_states_are_told_apart() -> No
     assert [*problems(retried, told)] == []
 
 
+MOVE = "cluster 3 x 1; at 2500ms a1: SET bar 1; at 3s move 5061 to b1; end 5s; "
+
+
+def events_of(lines: str, without: tuple[str, ...] = ()) -> list[str]:
+    """Return the checked sentences about a1 and b1, up to the slot's number."""
+    moving = case(lines)._replace(without=without)
+    told = tell(moving)
+    assert [*problems(moving, told)] == []
+    return re.findall(r" s  ([ab]1 .*) slots 5061", "\n".join(told.summary))
+
+
+@pytest.mark.slow
+def test_the_source_and_the_target_of_a_move_each_have_their_own_steps() -> None:
+    assert events_of(MOVE) == [
+        "b1 began to import",
+        "a1 began to export",
+        "a1 paused its writes for the handoff of",
+        "b1 claimed",
+        "a1 learned that b1 had claimed",
+        "a1 deleted its copy of",
+    ]
+
+
+@pytest.mark.slow
+def test_a_source_without_the_safeguard_is_not_said_to_pause() -> None:
+    assert "a1 began the handoff of" in events_of(MOVE, without=("handoff-pause",))
+
+
+@pytest.mark.slow
+def test_a_source_that_resumes_before_the_claim_says_so() -> None:
+    late = (
+        f"{MOVE}config a1: cluster-slot-migration-write-pause-timeout 200; "
+        "when a1 enters stream-eof delay b1 -> {a1,c1} 600ms"
+    )
+    assert events_of(late)[-4:] == [
+        "b1 claimed",
+        "a1 gave up the handoff of",
+        "a1 ended its export of",
+        "a1 deleted its copy of",
+    ]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ("b1 began to import slots 5061 from a1", "b1 began to export slots 5061 to a1"),
+        ("a1 began to export slots 5061 to b1", "a1 began to import slots 5061 from b1"),
+        (r"a1 learned that b1 had (claimed.*), which.*", r"a1 \1"),
+        (r"(b1 claimed.*)", r"\1; similarly a1"),
+        (r"\(1 key\)", "(2 keys)"),
+    ],
+)
+def test_the_checker_notices_a_step_of_the_other_side(old: str, new: str) -> None:
+    summary = tell(case(MOVE)).summary
+    assert [*SummaryChecker(case(MOVE)).check([re.sub(old, new, line) for line in summary])]
+
+
 @pytest.mark.slow
 def test_suspicions_of_replicas_and_sentinels_are_omitted_first() -> None:
     told = tell(case(f"{GROUP}at 3s partition s3; at 5s kill n1; at 9s heal; end 10s"))

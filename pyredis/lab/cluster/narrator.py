@@ -16,7 +16,7 @@ from pyredis.cluster.rules import health
 from pyredis.cluster.rules.availability import why_down
 from pyredis.cluster.server import explain
 from pyredis.cluster.server.service import ClusterNode
-from pyredis.lab.cluster.moves import channels
+from pyredis.lab.cluster.moves import channels, sentences
 from pyredis.lab.run.narrator import (
     OVERDUE_MS,
     Answer,
@@ -101,28 +101,7 @@ _SENTENCES: Final = {
     "ManualFailoverTimedOut": Sentence(
         "gave up the manual failover after {limit_ms:ms}", is_major=True
     ),
-    "MigrationStarted": Sentence(
-        "began to {operation:side} slots {slots}, which move from {source_id} to {target_id}",
-        is_major=True,
-    ),
-    "SnapshotApplied": Sentence(
-        "had the snapshot of slots {slots}, and {buffered_bytes} bytes of later writes to apply"
-    ),
-    "HandoffStarted": Sentence(
-        "began the handoff of slots {slots}, since {target_id} lagged by {lag_bytes} bytes "
-        "(limit: {lag_max_bytes})",
-        is_major=True,
-    ),
-    "MigrationCompleted": Sentence(
-        "completed the move of slots {slots}: {target_id} has claimed them "
-        "with config epoch {config_epoch}",
-        is_major=True,
-    ),
-    "MigrationFailed": Sentence(
-        "gave up its attempt to {operation:side} slots {slots} in the state {state}: {reason}",
-        is_major=True,
-    ),
-    "SlotsTrimmed": Sentence("trimmed slots {slots} (keys deleted: {keys})"),
+    **sentences.SENTENCES,
 }
 
 
@@ -189,7 +168,9 @@ _TERMS: Final = {
     "migrating": "This node is moving the keys of a slot to another node.",
     "importing": "This node is receiving the keys of a slot from another node.",
     "handoff": "The end of an atomic move: the source pauses writes until the target's claim.",
-    "trimmed": "The node has deleted its copy of slots that it does not serve.",
+    "hidden": "The node has these keys, but serves them to no client: the slot is not its own.",
+    "writes paused": "The node answers reads. Writes get no reply until the pause ends.",
+    "claimed": "The node has declared itself the owner of a slot, with a new config epoch.",
     "refuses": "The node answers CLUSTERDOWN, because in its view not all slots are served.",
     "MOVED": "A reply: another node owns this slot. Ask that node from now on.",
     "ASK": "A reply: this key has already moved. Ask the other node, this once.",
@@ -255,6 +236,7 @@ def _state(node: ClusterNode, clock: Clock, names: Names) -> State:
         "slots": [list(each) for each in slots.ranges(cluster.myself.slots)],
         "migrating": _moves(cluster.migrating, names) + _atomic_move(node, "migrate", names),
         "importing": _moves(cluster.importing, names) + _atomic_move(node, "import", names),
+        "pauses_writes": node.engine.pause.pauses_writes,
         "refuses": "" if cluster.is_ok else _REFUSALS.get(why_down(cluster), "refused clients"),
         "primaries": sorted(ids.get(each.id, each.id[:8]) for each in cluster.voters()),
         **_counts(node, names, election),

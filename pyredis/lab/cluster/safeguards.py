@@ -28,6 +28,8 @@ from pyredis.cluster.rules import (
     votes,
 )
 from pyredis.cluster.server.shutdown_failover import ShutdownFailover
+from pyredis.lab.cluster.moves.sentences import WITHOUT_PAUSE
+from pyredis.lab.cluster.narrator import ClusterNarrator
 from pyredis.lab.run.safeguards import Safeguard
 
 if TYPE_CHECKING:
@@ -248,6 +250,7 @@ SAFEGUARDS: Final = (
         place=Source,
         function="_pause_writes",
         unprotected=no_handoff_pause,
+        also=((ClusterNarrator, "sentences", {**ClusterNarrator.sentences, **WITHOUT_PAUSE}),),
     ),
     Safeguard(
         "open-slots",

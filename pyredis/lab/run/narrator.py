@@ -39,9 +39,13 @@ _SYNC_STATES: Final = (Link.RECEIVE_PSYNC_REPLY, Link.TRANSFER, Link.LOADING)
 
 
 class Sentence(NamedTuple):
-    """How a story tells one type of decision."""
+    """How a story tells one type of decision.
 
-    template: str  # without its subject; ``story/decisions.py`` defines the format specs
+    The template has no subject, and ``story/decisions.py`` defines its format specs. In its place
+    can stand a function that gets the decision's fields, and returns the template.
+    """
+
+    template: str | Callable[[Mapping[str, Any]], str]
     is_major: bool = False  # summaries list it
     ends: PhaseName | Literal[""] = ""  # the phase of an outage that it ends
     about: str = ""  # the field with the node that it suspects, clears or replaces

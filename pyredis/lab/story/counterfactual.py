@@ -67,7 +67,8 @@ _SEED_BITS: Final = 64  # A salt goes above these bits, so that it gives no seed
 _CONFIRMATIONS: Final = 2  # other seeds with which a step must make the same difference
 _EXTRA_SEEDS_MAX: Final = 5  # seeds to try, since the effect itself may be absent with some
 _HOST_RATE: Final = 20  # A client with this many operations a second costs as much as a server.
-_PER_NODE_RULES: Final = ("TiltEntered", "TiltExited", "RoleChanged")  # It matters who decides.
+_PER_NODE_RULES: Final = ("TiltEntered", "TiltExited", "RoleChanged", "SlotsTrimmed")
+"""The decisions for which it matters who makes them."""
 _SYNCS: Final = {b"+FULLRESYNC": "FULLRESYNC", b"+CONTINUE": "CONTINUE"}
 """The replies that begin a sync, and the names of their events."""
 

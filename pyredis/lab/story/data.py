@@ -12,6 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.model import slots
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.lab.checks.losses import bitmap, ledgers
 from pyredis.lab.clients.ledger import LEDGER
@@ -22,6 +23,7 @@ from pyredis.protocol.hash_slots import slot_of
 from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
+    from pyredis.data.keyspace.keyspace import Keyspace
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.story.format import Acks, Deadline
@@ -38,7 +40,7 @@ class DataSampler:
     def __init__(self, *, has_streams: bool) -> None:
         self._has_streams = has_streams
         self._named: set[bytes] = set()  # the keys of ``show_keys``
-        self._moved: set[int] = set()  # the slots that have been migrating
+        self._moved = 0  # the bitmap of the slots that have been moving
         self._versions: dict[str, object] = {}  # by node, at its last sample
 
     def show_keys(self, names: Iterable[str]) -> None:
@@ -52,10 +54,11 @@ class DataSampler:
             if parts.loader.loading is not None:
                 continue  # its writes are neither there nor lost
             if isinstance(parts, ClusterNode):
-                self._moved.update(parts.service.cluster.migrating)
+                self._moved |= _moving_slots(parts)
             streams = _streams(node) if self._has_streams else {}
             ks = parts.engine.ks  # Trimming deletes keys after it has counted its one change.
-            version = node.position, ks.dirty, len(ks.dbs[0].data), streams, len(self._moved)
+            changes = node.position, ks.dirty, len(ks.dbs[0].data)
+            version = changes, streams, self._moved, ks.hidden_slots
             if self._versions.get(node.name) != version:
                 self._versions[node.name] = version
                 yield node.name, streams | self._sample(node)
@@ -67,20 +70,40 @@ class DataSampler:
         # The story's clock is not the server's.
         offset_us = host.world.now_us - host.clock.now_us()
         expiring = (key for key in keys if key in db.expires)
-        return {
+        state: State = {
             "writes": {client: set_bits(bits) for client, bits in ledgers(node.engine).items()},
             "key_count": len(db.data),
             "keys": [[text(key), _short_value(key, db.data[key])] for key in keys],
             "expiries": {text(key): db.expires[key] * US_PER_MS + offset_us for key in expiring},
         }
+        if isinstance(node, ClusterNode):
+            state |= _hidden_copy(node.engine.ks, keys)
+        return state
 
     def _keys(self, node: DataNode) -> list[bytes]:
         """Return some of the keys that were named, or whose slots move."""
         data = node.engine.ks.dbs[0].data
         keys = self._named & data.keys()
         if self._moved:
-            keys |= {key for key in islice(data, _KEYS_SEARCHED) if slot_of(key) in self._moved}
+            searched = islice(data, _KEYS_SEARCHED)
+            keys |= {key for key in searched if slots.contains(self._moved, slot_of(key))}
         return sorted(keys)[:_KEYS_SHOWN]
+
+
+def _moving_slots(node: ClusterNode) -> int:
+    """Return the bitmap of the slots that a node is moving, key by key or atomically."""
+    task = node.service.migrations.task
+    return slots.of(node.service.cluster.migrating) | (0 if task is None else task.slots)
+
+
+def _hidden_copy(ks: Keyspace, shown: Iterable[bytes]) -> State:
+    """Return how many keys a cluster node hides from its clients, and which of those ``shown``."""
+    if not ks.hidden_slots:
+        return {"hidden_count": None, "hidden_keys": []}
+    return {
+        "hidden_count": sum(map(ks.in_hidden_slot, ks.dbs[0].data)),
+        "hidden_keys": [text(key) for key in shown if ks.in_hidden_slot(key)],
+    }
 
 
 def _short_value(key: bytes, value: object) -> str:

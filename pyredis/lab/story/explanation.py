@@ -155,6 +155,10 @@ def _details(state: State) -> Iterator[str]:
         yield f"migrating {first}-{last} to {target}"
     for first, last, source in state.get("importing", []):
         yield f"importing {first}-{last} from {source}"
+    if (hidden_count := state.get("hidden_count")) is not None:
+        yield f"has a hidden copy of {counted(hidden_count, 'key')}"
+    if state.get("pauses_writes"):
+        yield "writes paused"
     if suspects := state.get("suspects"):
         yield f"suspects {listed(suspects)}"
     if failed := state.get("failed"):

@@ -212,6 +212,9 @@ class State(TypedDict, total=False):
     slots: list[list[int]]  # its own, as ranges
     migrating: list[list[Any]]  # slots that it is moving: first, last and the target
     importing: list[list[Any]]  # slots that it is receiving: first, last and the source
+    pauses_writes: bool  # for a handoff, a manual failover or CLIENT PAUSE
+    hidden_count: int | None  # in the simulator: its keys in hidden slots; None if it hides no slot
+    hidden_keys: list[str]  # the names of those that are among ``keys``
     primaries: list[str]  # the owners of slots, in its view
     # Members of a Raft group
     log: list[list[int]]  # runs of entries: their term, the first index and the last

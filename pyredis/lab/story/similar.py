@@ -17,7 +17,8 @@ from pyredis.lab.world.world import US_PER_MS
 
 _SIMULTANEOUS_US: Final = 100 * US_PER_MS  # Events this close need no separate times.
 _SUBJECT_FIELDS: Final = (
-    "group member node_id primary_id leader index first_index replica state".split()
+    *"group member node_id primary_id leader index first_index replica".split(),
+    *"operation state is_canceled".split(),  # of an atomic move
 )
 """The fields of a decision that say what it is about."""
 _SLOT_ARGUMENT: Final = re.compile(r"(?<=SLOT )\d+")
@@ -46,6 +47,10 @@ def _group_key(event: Event, last_step_us: int) -> Hashable:
             return _SLOT_ARGUMENT.sub("", without_keys)
         case "decision" if _is_about_tilt(event):
             return event["rule"]
+        case "decision" if event["rule"] == "SlotsTrimmed":
+            # The source deletes after a move, and the target after a failed attempt. The decision
+            # does not say which of the two its node is.
+            return event["rule"], event["node"], last_step_us
         case "decision":
             return event["rule"], _subject_key(event), last_step_us
         case _:

@@ -15,6 +15,7 @@ import { PAD, TEXT } from "./shapes.js";
 
 const IDLE_US = 200_000; // after a client's last write
 const REDIRECT_US = 90_000; // how long a command and its redirection stay on the stage
+const MOVE_US = 2_000_000; // how long a card tells of a claim or a deletion
 
 const line = (text, alert = false) => ({ text, alert });
 
@@ -119,6 +120,29 @@ function openSlots(verb, ranges = []) {
       timed: true,
     }
   );
+}
+
+/** Return a line on a node's copy of slots that it does not serve. */
+function hiddenLine({ hidden_count: keys = null }) {
+  if (keys === null) return undefined;
+  const size = keys ? counted(keys, "key") : "empty";
+  return { text: `hidden copy: ${size}`, short: `hidden: ${size}`, part: "move", look: "strong" };
+}
+
+/** Return a line if a node has just claimed the slots of an atomic move, or deleted its copy. */
+function moveEndLine(run, name, time) {
+  const event = run.moveEnds.findLast((each) => each.node === name && each.time <= time);
+  if (!event || time - event.time >= MOVE_US) return undefined;
+  const { slots, keys } = event.numbers;
+  const ranges = slots.split(" ").map((range) => {
+    const [first, last = first] = range.split("-").map(Number);
+    return [first, last];
+  });
+  const [text, short] =
+    event.rule === "SlotsTrimmed"
+      ? [`deleted its copy: ${counted(keys, "key")}`, "deleted its copy"]
+      : [`claimed ${namedSlots(ranges)}`, "claimed"];
+  return { text, short, part: "move", look: "strong" };
 }
 
 const epochOf = (run, { epoch }) => run.shows("epochs") && epoch !== undefined && `epoch ${epoch}`;
@@ -269,7 +293,8 @@ export function consoleCard(run, actor, time, event, box) {
   const exchanges = sent.map(({ node, text, answer }, at) => {
     const reply = isPast(answer) && answer.reply.replace(/^\(\w+\) /, "");
     const style = { isOwnRow: true, look: at < sent.length - 1 ? "quiet" : "strong" };
-    const texts = [`${node}> ${text}`, reply && `→ ${reply}`].filter(Boolean);
+    const waits = answer?.time > time && run.state(node, time).pauses_writes && "(waits)";
+    const texts = [`${node}> ${text}`, reply ? `→ ${reply}` : waits].filter(Boolean);
     const rows = (isWide ? [texts.join("  ")] : texts).flatMap((each) =>
       wrap(each, box.width - 2 * PAD, TEXT, 600),
     );
@@ -336,12 +361,18 @@ function linkLine({ primary, link, syncing }) {
   return syncing ? line(`syncs with ${primary}`) : line(`no link to ${primary}`, true);
 }
 
+/** Count a server's keys. Ledgers are drawn as cells, and count only if they have a chip too. */
+function keyCount({ key_count: total = 0, keys = [], writes = {} }) {
+  const ledgerChips = keys.filter(([key]) => key.startsWith("ledger:"));
+  return total - Object.keys(writes).length + ledgerChips.length;
+}
+
 function dataCard(run, name, state, time) {
   const { role, primary, link, syncing, priority } = state;
   const slots = (state.slots ?? []).reduce((sum, [first, last]) => sum + last - first + 1, 0);
   const rivals = primary ? [] : run.rivals(name, time);
   const disputed = run.shows("keys") && run.disputedKey(name, time);
-  const tag = rivals.length
+  const warning = rivals.length
     ? `${rivals.length > 1 ? rivals.length + 1 : "two"} primaries!`
     : disputed && "one key, two values!";
   return {
@@ -349,8 +380,9 @@ function dataCard(run, name, state, time) {
     role,
     target: primary,
     broken: !(link || syncing) || run.state(primary, time).status === "down",
-    isWrong: !!tag,
-    tag: tag || undefined,
+    isWrong: !!warning,
+    tag: warning || (state.pauses_writes ? "writes paused" : undefined),
+    tagPart: warning ? undefined : "pause",
     corner: epochOf(run, state),
     keys:
       run.shows("keys") &&
@@ -358,10 +390,11 @@ function dataCard(run, name, state, time) {
         key,
         value,
         remaining(run.lease(name, key, time), time),
+        state.hidden_keys?.includes(key),
       ]),
-    // The ledgers are drawn as cells.
-    keyCount: (state.key_count ?? 0) - Object.keys(state.writes ?? {}).length,
+    keyCount: keyCount(state),
     lines: [
+      hiddenLine(state) ?? moveEndLine(run, name, time),
       openSlots("migrating", state.migrating),
       openSlots("importing", state.importing),
       ...activity(run, name, state, time),
@@ -455,7 +488,7 @@ function memberCard(run, name, state, time) {
     isWrong,
     tag: isWrong ? "two leaders!" : isReplaced ? "replaced, and unaware" : undefined,
     keys: run.shows("keys") && (state.keys ?? []),
-    keyCount: (state.key_count ?? 0) - Object.keys(state.writes ?? {}).length,
+    keyCount: keyCount(state),
     lines: [
       run.shows("epochs") && {
         text: `term ${epoch}`,

@@ -25,6 +25,10 @@ const STREAMS_MAX = 9; // with more servers, streams are drawn only on request
 
 const latest = (items, time) => items[lastAtMost(items, time, (item) => item.time)];
 
+/** Return whether an event is the claim of an atomic move, or the deletion of a copy. */
+const isMoveEnd = ({ rule, numbers }) =>
+  rule === "SlotsTrimmed" || (rule === "MigrationCompleted" && numbers.operation === "import");
+
 /** Return how a node is drawn: "down", "paused", or else its role. */
 export function appearance(node, state) {
   if (node.type === "client") return "client";
@@ -48,6 +52,7 @@ export class Run {
     this.nodes = new Map(story.nodes.map((node) => [node.name, node]));
     this.majorEvents = story.events.filter((event) => event.major);
     this.messages = story.events.filter((event) => event.type === "message");
+    this.moveEnds = story.events.filter(isMoveEnd);
     this.histories = new Map();
     for (const { time, node, set } of story.states) {
       if (!this.histories.has(node)) this.histories.set(node, []);
@@ -228,6 +233,16 @@ export class Run {
     return names.toSorted((a, b) => side.includes(b) - side.includes(a));
   }
 
+  /**
+   * Return whether one of two cluster nodes has paused its writes, and the other has the claim that
+   * will win. They overlap until that claim arrives, but only one of them accepts writes.
+   */
+  #isHandoff(one, other, time) {
+    const yields = (old, next) => old.pauses_writes && old.config_epoch < next.config_epoch;
+    const [a, b] = [one, other].map((name) => this.state(name, time));
+    return yields(a, b) || yields(b, a);
+  }
+
   /** Return the other running primaries that claim the data of the primary `name`. */
   rivals(name, time) {
     const { slots } = this.state(name, time);
@@ -236,6 +251,7 @@ export class Run {
       const other = this.state(each, time);
       if (each === name || other.role !== "primary" || other.status !== "up") return false;
       if (!slots) return group.includes(each);
+      if (this.#isHandoff(name, each, time)) return false;
       return slots.some(([a, b]) => other.slots?.some(([c, d]) => a <= d && c <= b));
     });
   }
@@ -243,10 +259,14 @@ export class Run {
   /** Return a key that has another value on another running primary of a cluster, or undefined. */
   disputedKey(name, time) {
     const keysOf = (each) => {
-      const { role, status, keys } = this.state(each, time);
-      return (this.story.kind === "cluster" && role === "primary" && status === "up" && keys) || [];
+      const { role, status, keys = [], hidden_keys: hidden = [] } = this.state(each, time);
+      const serves = this.story.kind === "cluster" && role === "primary" && status === "up";
+      // A hidden copy may lag behind, since no client can read it.
+      return serves ? keys.filter(([key]) => !hidden.includes(key)) : [];
     };
-    const all = this.names("data").flatMap(keysOf);
+    const all = this.names("data")
+      .filter((each) => !this.#isHandoff(name, each, time))
+      .flatMap(keysOf);
     return keysOf(name).find(([key, value]) => all.some(([k, v]) => k === key && v !== value))?.[0];
   }
 
@@ -317,10 +337,15 @@ export class Run {
     );
     const promoted = Math.min(...promotions.map((span) => span.from));
     const [worst] = this.story.losses.toSorted((a, b) => b.count - a.count);
-    const isMove = (event) => event.command?.startsWith("MIGRATE") && event.time < promoted;
+    const isMove = ({ command, rule, time }) =>
+      (command?.startsWith("MIGRATE") || rule === "HandoffStarted") && time < promoted;
+    const afterLoss = this.majorEvents.find((event) => event.time >= worst?.until);
+    // A source that learns of a late claim ends its task first, and then deletes the writes.
+    const isDeletion = ({ rule, time }) => rule === "SlotsTrimmed" && time === afterLoss?.time;
     return (
       events.find((event) => event.type === "violation") ??
-      this.majorEvents.find((event) => event.time >= worst?.until) ??
+      this.majorEvents.find(isDeletion) ??
+      afterLoss ??
       this.majorEvents.find(isMove) ??
       this.majorEvents.findLast((event) => event.time === promoted) ??
       this.majorEvents.find((event) => event.time > promoted && event.successor) ??

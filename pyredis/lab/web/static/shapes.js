@@ -179,7 +179,7 @@ function tally({ names, needed }) {
 function chips({ keys, keyCount }, y, width) {
   let x = PAD;
   const drawn = [];
-  for (const [key, value, lease] of keys) {
+  for (const [key, value, lease, isHidden] of keys) {
     const label = fit(value ? `${key} = ${value}` : key, width - 2 * PAD - 50, TEXT, 600);
     const size = round(pillWidth(label));
     if (x + size > width - PAD - (drawn.length + 1 < keyCount ? 34 : 0)) break;
@@ -187,7 +187,7 @@ function chips({ keys, keyCount }, y, width) {
     if (lease) shapes.push(leaseBar(lease, 0, 20, size));
     drawn.push(
       svg(
-        "g.key",
+        isHidden ? "g.key.hidden" : "g.key",
         {
           "data-key": key,
           "data-part": lease ? "keys lease" : "keys",

@@ -110,18 +110,19 @@ export class Stage {
     this.labels = []; // { look, label, points, isOptional }, which are placed last
     this.packets = []; // the boxes and drawings of the messages of a Raft group
     const [walls, links] = this.#network(cards, network);
-    const above = [
+    const arrows = [
       moves.map(({ from, to, label }) =>
         this.#labelled(from, to, "move", "move", label, SHIFTS.fault, true),
       ),
       [...cards].map(([name, card]) => card.redirect && this.#redirect(name, card.redirect)),
       !observer && this.#traffic(time, event, node, network),
     ];
-    above.push(this.#missingLinks(subjects, [links, above], time, network));
+    arrows.push(this.#missingLinks(subjects, [links, arrows], time, network));
     fill(
       this.drawing,
       svg("g.walls", { "data-part": walls && "partition" }, walls),
-      svg("g.links", {}, links),
+      // The arrows lie under the cards, so that none crosses the tag on a card's edge.
+      svg("g.links", {}, links, arrows),
       [...cards].map(([name, card]) => {
         const isActive =
           event?.node === name || (event?.nodes?.length < 4 && event.nodes.includes(name));
@@ -136,7 +137,6 @@ export class Stage {
       svg(
         "g.above",
         {},
-        above,
         this.packets.map((each) => each.drawing),
         this.#placeLabels(cards),
       ),

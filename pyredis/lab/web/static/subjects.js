@@ -59,7 +59,7 @@ export function markSubjects(drawing, subjects) {
 function highlight(element) {
   const { x, y, width, height } = element.getBBox();
   const marginY =
-    element.matches(".line, .timer") || element.querySelector(".frame") ? 1.5 : MARGIN;
+    element.matches(".line, .timer") || element.querySelector(".frame, .tag") ? 1.5 : MARGIN;
   const box = svg("rect.highlight", {
     x: x - MARGIN,
     y: y - marginY,
