@@ -31,6 +31,8 @@ CARD_PARTS: Final = (
     "priority",
     "keys",
     "slots",
+    "move",
+    "pause",
     "suspicion",
     "votes",
     "epoch",
