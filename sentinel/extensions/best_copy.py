@@ -248,10 +248,10 @@ def has_lost_data(group: Group) -> bool:
 
 
 def _has_keys_to_lose(group: Group, node: MonitoredNode) -> bool:
-    if node.is_down or node.info_ms is None:
+    if node.is_down or node.reported_ms is None:
         return False
     # A report from before the primary's restart proves nothing: keys may have arrived since.
-    is_current = node.info_ms > holdings.started_at_ms(group.primary)
+    is_current = node.reported_ms > holdings.started_at_ms(group.primary)
     if is_current and (node.report.is_empty or node.report.is_synced):
         return False
     return holdings.has_data(group, node)

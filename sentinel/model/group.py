@@ -20,7 +20,7 @@ from pyredis.sentinel.model.failover import (
     State,
     Transition,
 )
-from pyredis.sentinel.model.info import read
+from pyredis.sentinel.model.info import Report, read
 from pyredis.sentinel.model.instances import (
     DUE_NOW,
     Instance,
@@ -210,7 +210,7 @@ class Group:
         for node in (old, new):
             node.rebooted_ms = node.promoted_ms = None
             node.was_primary = node.awaits_demotion = node is old
-            node.report = node.report._replace(is_primary=node is new, replica_offset=0)
+            node.report = node.report._replace(is_primary=node is new)
         for node in self.nodes():
             # After a promotion or a partition, the next attempt or TCP's next retransmission may
             # come later than SDOWN. The old primary's connection stays, for ``early-demotion``.
@@ -309,18 +309,24 @@ class Group:
 
     # Facts about the members
 
+    def current_report(self, node: MonitoredNode) -> Report:
+        """Return a server's last INFO since the last switch.
+
+        Until there is one, the server is assumed to have the role that it should have, as in Redis.
+        """
+        return Report(is_primary=node is self.primary) if node.info_ms is None else node.report
+
     def record_info(self, now_ms: int, node: MonitoredNode, text: bytes) -> None:
         """Record a reply to INFO, and the restart or change of role that it shows."""
-        old = node.report
-        new = read(text, node.report)
-        seen_ms = node.info_ms or 0
+        old = self.current_report(node)
+        new = read(text, old)
+        if new.is_primary != node.report.is_primary:  # A promotion may span a switch.
+            seen_ms = node.reported_ms or 0
+            node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None
         node.report = new
         node.info = text
-        node.info_ms = now_ms
+        node.info_ms = node.reported_ms = now_ms
         node.info_ip = node.link.ip
-        if new.is_primary != old.is_primary:
-            node.role_since_ms = node.follows_since_ms = now_ms
-            node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None
         if node.shown_run_id not in ("", new.run_id):
             self.notify("notice", "+reboot", node)
             if node is self.primary and self.settings.reboot_down_after_ms:
@@ -333,11 +339,11 @@ class Group:
             node.has_shared_history = False
             node.promoted_ms = None
         if new.is_primary != old.is_primary:
+            node.role_since_ms = node.follows_since_ms = now_ms
             sign = "+" if new.is_primary is (node is self.primary) else "-"  # "+" if expected
             role = "master" if new.is_primary else "slave"
             self.notify("verbose", f"{sign}role-change", node, f"new reported role is {role}")
-        # At a switch, Redis forgets whom a server follows, so the next report counts as a change.
-        if new.primary != old.primary or seen_ms < self.switched_ms:
+        if new.primary != old.primary:
             node.follows_since_ms = now_ms
         if not new.is_primary:
             node.awaits_demotion = False

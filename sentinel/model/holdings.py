@@ -132,7 +132,7 @@ def started_at_ms(node: MonitoredNode) -> int:
 
 def _reported_at_ms(node: MonitoredNode) -> int:
     """Return the time of a server's report. An undated report counts as older than any event."""
-    return 0 if node.info_ms is None else node.info_ms
+    return 0 if node.reported_ms is None else node.reported_ms
 
 
 def useful_offset(group: Group, node: MonitoredNode) -> int:

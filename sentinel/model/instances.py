@@ -105,10 +105,11 @@ class MonitoredNode(Instance):
 
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         super().__init__(now_ms, name, link)
-        self.report = Report()
+        self.report = Report()  # its last INFO; it outlives a switch, since the extensions need it
+        self.reported_ms: int | None = None  # when that arrived
         self.shown_run_id = ""  # ``run_id``, if an INFO has confirmed it since the last switch
-        self.info = b""  # the text of the last INFO
-        self.info_ms: int | None = None  # when it arrived
+        self.info = b""  # the text of the last INFO since the last switch; empty if there is none
+        self.info_ms: int | None = None  # when that arrived
         self.info_asked_ms = 0  # when it was requested
         self.info_requested_ms = DUE_NOW  # the latest request, which may be unanswered
         self.role_since_ms = now_ms  # since when it has reported its present role
@@ -126,7 +127,7 @@ class MonitoredNode(Instance):
         self._report_at_reply: Report | None = None  # None until it has replied to ``transact``
 
     def start_afresh(self, now_ms: int) -> None:
-        """Restart all waits that concern this server, because its group has a new primary."""
+        """Restart this server's waits and forget its INFO, because its group has a new primary."""
         link = self.link
         if link.ping_pending_since_ms is not None:
             link.ping_pending_since_ms = now_ms
@@ -137,6 +138,8 @@ class MonitoredNode(Instance):
         # that, a few at a time, before any other Sentinel corrects them.
         self.role_since_ms = self.follows_since_ms = now_ms
         self.shown_run_id = ""
+        self.info = b""
+        self.info_ms = None
         self.info_requested_ms = DUE_NOW
 
     def address_of(self, replica: MonitoredNode) -> tuple[str, int]:
@@ -163,7 +166,7 @@ class MonitoredNode(Instance):
         An earlier connection may have led to another process.
         """
         since_ms = max(since_ms, self.link.commands.since_ms)
-        return self.info_ms is not None and self.info_ms >= since_ms
+        return self.reported_ms is not None and self.reported_ms >= since_ms
 
     def transact(self, now_ms: int, *commands: tuple[str, ...]) -> None:
         """Send commands in MULTI and EXEC, and keep the errors that prevent a change of role."""

@@ -26,8 +26,6 @@ def why_ineligible(group: Group, now_ms: int, replica: MonitoredNode) -> Ineligi
     max_age_ms = 5 * periods.ping_ms if group.primary.is_down else 3 * periods.info_ms
     if replica.info_ms is None or now_ms - replica.info_ms > max_age_ms:
         return Ineligibility.NO_RECENT_INFO
-    if replica.info_ms < group.switched_ms:  # A switch clears SDOWN, even of the failed primary.
-        return Ineligibility.NO_RECENT_INFO
     # A replica that lost its link long before the primary went down lacks too many writes.
     down_since_ms = group.primary.down_since_ms
     primary_down_ms = 0 if down_since_ms is None else now_ms - down_since_ms

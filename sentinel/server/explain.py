@@ -149,7 +149,7 @@ def _failure_cause(group: Group) -> str:
         )
     if not primary.report.is_primary:
         return "; the primary reports that it is a replica"
-    if primary.is_down and primary.info_ms is None:
+    if primary.is_down and primary.reported_ms is None:
         return f"; {primary.name} has not answered since this Sentinel started monitoring it"
     return ""
 

@@ -11,6 +11,7 @@ from pyredis.config.config import encode
 from pyredis.sentinel.machine import Sentinel
 from pyredis.sentinel.model.failover import Mode
 from pyredis.sentinel.model.group import Group
+from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.instances import Instance, MonitoredNode, Peer, Reconf
 from pyredis.sentinel.rules.detection import confirms_sdown, has_answered
 
@@ -21,8 +22,9 @@ def fields(group: Group, now_ms: int, instance: Instance) -> Fields:
     """Return the fields that SENTINEL MASTER, REPLICAS or SENTINELS shows for one member."""
     pairs = [*_common(group, now_ms, instance)]
     if isinstance(instance, MonitoredNode):
-        pairs += _node(now_ms, instance)
-        pairs += _primary(group) if instance is group.primary else _replica(instance)
+        report = group.current_report(instance)
+        pairs += _node(now_ms, instance, report)
+        pairs += _primary(group) if instance is group.primary else _replica(report)
     elif isinstance(instance, Peer):
         pairs += _peer(group, now_ms, instance)
     return {name.encode(): encode(str(value)) for name, value in pairs}
@@ -87,9 +89,9 @@ def _common(group: Group, now_ms: int, instance: Instance) -> Pairs:
     yield "down-after-milliseconds", group.settings.down_after_ms
 
 
-def _node(now_ms: int, node: MonitoredNode) -> Pairs:
+def _node(now_ms: int, node: MonitoredNode, report: Report) -> Pairs:
     yield "info-refresh", 0 if node.info_ms is None else now_ms - node.info_ms
-    yield "role-reported", "master" if node.report.is_primary else "slave"
+    yield "role-reported", "master" if report.is_primary else "slave"
     yield "role-reported-time", now_ms - node.role_since_ms
 
 
@@ -107,8 +109,7 @@ def _primary(group: Group) -> Pairs:
         yield "client-reconfig-script", settings.client_reconfig_script
 
 
-def _replica(node: MonitoredNode) -> Pairs:
-    report = node.report
+def _replica(report: Report) -> Pairs:
     host, port = report.primary
     yield "master-link-down-time", -1000 if report.has_never_synced else report.link_down_ms
     yield "master-link-status", "ok" if report.is_synced else "err"

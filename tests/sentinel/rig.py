@@ -93,7 +93,7 @@ class Rig:
         if "offset" in facts and not facts.get("is_primary"):
             facts["replica_offset"] = facts["offset"]
         node.report = node.report._replace(**facts)
-        node.info_ms = self.now
+        node.info_ms = node.reported_ms = self.now
         node.info_asked_ms = self.now
         failover.on_info(self.group, self.now, node)
 

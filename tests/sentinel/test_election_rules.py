@@ -130,7 +130,7 @@ def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) ->
     rig.report(rig.primary, is_guarded=True)
     rig.replica2.down_since_ms = rig.now
     assert best_copy.has_lost_data(rig.group)
-    rig.replica1.info_ms = None
+    rig.replica1.reported_ms = None
     assert not best_copy.has_lost_data(rig.group)
     rig.report(rig.replica1, is_empty=True, has_never_synced=True)
     assert not best_copy.has_lost_data(rig.group)

@@ -137,7 +137,7 @@ def test_an_info_from_before_the_failure_proves_no_sync(mode: Mode, age_ms: int)
     rig.group.replids = ["ours"]
     rig.report(rig.replica1, replids=("ours",), offset=5, priority=1)
     rig.report(rig.replica2, replids=("ours",), offset=9)
-    rig.replica1.info_ms = failure_ms(rig.group) - age_ms
+    rig.replica1.reported_ms = failure_ms(rig.group) - age_ms
     is_passed_over = mode is Mode.AUTOMATIC and age_ms > 0
     assert candidates(rig, mode)[0] is (rig.replica2 if is_passed_over else rig.replica1)
 
@@ -221,7 +221,7 @@ def test_an_election_without_result_times_out() -> None:
 def test_the_selection_waits_only_briefly_for_info(mode: Mode) -> None:
     rig = Rig("best-copy")
     reach(rig, State.SELECT_SLAVE, mode)
-    rig.replica2.info_ms = rig.now - 1
+    rig.replica2.reported_ms = rig.now - 1
     rig.step(INFO_WAIT_MS - 1)
     assert rig.group.failover.target is None
     rig.step(INFO_WAIT_MS)

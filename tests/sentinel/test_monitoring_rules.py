@@ -152,7 +152,7 @@ def test_a_change_of_role_while_the_primary_is_up_is_no_promotion(rig: Rig) -> N
 
 def test_a_change_of_role_that_may_precede_the_outage_is_no_promotion(rig: Rig) -> None:
     begin_outage(rig)
-    rig.replica1.info_ms = rig.now - 1
+    rig.replica1.reported_ms = rig.now - 1
     assert not counts_as_promoted(rig)
 
 

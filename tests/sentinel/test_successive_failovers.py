@@ -109,6 +109,58 @@ def test_a_switch_forgets_the_run_ids_and_the_sdown_of_all_servers() -> None:
     assert solo.events.texts("+reboot") == []
 
 
+def test_an_old_primary_is_demoted_one_info_period_after_its_return() -> None:
+    solo = Solo(peers=1, quorum=2)
+    old, [new] = solo.primary, solo.replicas
+    old.is_silent = True
+    new.follows = None
+    solo.peers[0].announce(new, epoch=1)
+    solo.wait_for("INFO", old)
+    old.kill()  # That request is lost with its connection, long before the next is due.
+    old.is_up, old.is_silent = True, False
+    solo.wait_for("CLIENT SETNAME", old)
+    assert solo.time_until("SLAVEOF", old) == TICK_MS + INFO_PERIOD_MS
+
+
+def test_after_a_switch_a_second_primary_gets_a_whole_wait_from_its_next_info() -> None:
+    solo = Solo(replicas=2, peers=1, quorum=2)
+    new, stray = solo.replicas
+    solo.do(f"DEBUG info-period {TICK_MS}")
+    solo.do("SET m down-after-milliseconds 30000")  # SDOWN would restart the wait, too.
+    stray.follows = None
+    solo.wait_for("-role-change")
+    stray.kill()
+    new.follows = None
+    solo.peers[0].announce(new, epoch=1)
+    solo.run(5 * HELLO_PERIOD_MS)
+    stray.is_up = True
+    solo.wait_for("INFO", stray)
+    assert solo.time_until("SLAVEOF", stray) == 4 * HELLO_PERIOD_MS + TICK_MS
+
+
+def test_a_switch_forgets_what_a_replica_has_reported() -> None:
+    solo = Solo(replicas=2, peers=1, quorum=2)
+    new, dead = solo.replicas
+    dead.info |= {"slave_priority": 7, "slave_repl_offset": 77, "master_link_down_since_seconds": 3}
+    solo.run(INFO_PERIOD_MS + TICK_MS)
+    dead.kill()
+    forgotten = {
+        "info-refresh": "0",
+        "master-link-down-time": "0",
+        "master-link-status": "err",
+        "master-host": "?",
+        "master-port": "0",
+        "slave-priority": "100",
+        "slave-repl-offset": "0",
+    }
+    assert solo.state(dead).items().isdisjoint(forgotten.items())
+    solo.peers[0].announce(new, epoch=1)
+    solo.run(TICK_MS)
+    assert solo.state(dead).items() >= forgotten.items()
+    _, cached = solo("SENTINEL INFO-CACHE m")
+    assert cached.count([0, None]) == 1
+
+
 def test_a_former_primary_is_reconfigured_and_promoted_like_any_replica() -> None:
     solo = Solo(replicas=2)
     former = solo.primary
