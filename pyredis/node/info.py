@@ -40,7 +40,7 @@ from pyredis.base.version import VERSION
 from pyredis.data.keyspace.field_expiry import count_volatile
 from pyredis.node.key_sizes import key_sizes
 from pyredis.node.overview import Overview, percent
-from pyredis.replication.downstream.memory import buffer_bytes
+from pyredis.replication.downstream.memory import backlog_bytes, buffer_bytes
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -177,6 +177,7 @@ def _memory(node: DataNode) -> Text:
     engine = node.engine
     view = Overview(node)
     config = engine.config
+    primary = node.replication.primary
     migration_output, migration_input, migration_peak = node.migration_buffers()
     return (
         _memory_used(view, node.memory.peak_time_s, engine.host.memory_total_bytes),
@@ -194,7 +195,7 @@ def _memory(node: DataNode) -> Text:
         f"mem_fragmentation_bytes:{view.resident - view.used}\r\n"
         f"mem_not_counted_for_evict:{view.not_counted}\r\n"
         f"mem_replication_backlog:{view.backlog}\r\n"
-        f"mem_total_replication_buffers:{view.backlog + buffer_bytes(node.replication.primary)}\r\n"
+        f"mem_total_replication_buffers:{backlog_bytes(primary) + buffer_bytes(primary)}\r\n"
         "mem_replica_full_sync_buffer:0\r\n"
         f"mem_clients_slaves:{view.replicas}\r\n"
         f"mem_clients_normal:{view.clients}\r\n"

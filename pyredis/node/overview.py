@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.replication.downstream.memory import backlog_bytes
+from pyredis.replication.downstream.memory import backlog_bytes, excess_bytes
 
 if TYPE_CHECKING:
     from pyredis.node.node import DataNode
@@ -31,10 +31,14 @@ class Overview:
         self.clients = reading.clients
         if replication.stream.session is not None:  # the link to the primary
             self.clients += replication.stream.session.memory_bytes()
-        self.replicas = 0
+        # The writes that wait during a full sync are stored once, in the backlog. As in Redis, the
+        # part that exceeds the backlog's size counts as memory of the replicas.
+        is_syncing = any(each.is_buffering for each in replication.primary.replicas.values())
+        excess = excess_bytes(replication.primary) if is_syncing else 0
+        self.backlog = backlog_bytes(replication.primary) - excess
+        self.replicas = excess
         for replica in replication.primary.replicas.values():
             self.replicas += replica.session.memory_bytes()
-        self.backlog = backlog_bytes(replication.primary)
         self.aof_buffer = node.aof.feed.buffered_bytes
         self.eval_vm = scripting.eval_vm_bytes
         self.function_vm = scripting.function_vm_bytes

@@ -488,6 +488,33 @@ def test_pings_and_timeouts_survive_a_backward_clock_jump() -> None:
     assert downstream_phases(primary) == []
 
 
+def test_writes_that_wait_during_a_full_sync_are_reported_and_cause_no_eviction() -> None:
+    backlog_bytes, written_bytes = 20_000, 1_000_000
+    group = Group()
+    primary = group.add("primary", repl_backlog_size=backlog_bytes, repl_diskless_sync="no")
+    primary.children.auto = False
+    for name in ("one", "other"):
+        group.add(name).follow(primary)
+    group.settle()
+    for _ in range(100):
+        primary("SET", "k", "x" * (written_bytes // 100))
+    about_all = pytest.approx(written_bytes, rel=0.01)
+    about_the_excess = pytest.approx(written_bytes - backlog_bytes, rel=0.01)
+
+    lines = primary("CLIENT", "LIST", "TYPE", "replica").decode().splitlines()
+    assert len(lines) == 2
+    for line in lines:
+        fields = dict(field.split("=") for field in line.split())
+        assert int(fields["oll"]) > 0
+        assert int(fields["omem"]) == about_all
+        assert int(fields["tot-mem"]) == about_all
+    info = primary.info("memory")
+    assert int(info["mem_replication_backlog"]) == backlog_bytes
+    assert int(info["mem_clients_slaves"]) == about_the_excess  # The replicas share the bytes.
+    assert int(info["mem_total_replication_buffers"]) == about_all
+    assert int(info["mem_not_counted_for_evict"]) == about_the_excess
+
+
 def test_replication_buffers_are_reported_and_cause_no_eviction() -> None:
     group = Group()
     primary, replica = group.pair(maxmemory="1gb", maxmemory_policy="allkeys-random")

@@ -2,9 +2,10 @@
 
 Fields without an exact equivalent show the closest real value. There is no fixed-size reply buffer,
 so ``rbs``, ``rbp`` and ``obl`` all show the output produced in the current batch. ``oll`` and
-``omem`` show the output that the socket has not accepted yet; none of it refers to stored values,
-which is what ``omem-shared`` and ``omem-unshared`` count. The pipeline length is the number of
-requests in a read, without the limit that ``lookahead`` sets in Redis.
+``omem`` show the output that the socket has not accepted yet, including the writes that wait for
+the end of a replica's full sync. None of it refers to stored values, which is what ``omem-shared``
+and ``omem-unshared`` count. The pipeline length is the number of requests in a read, without the
+limit that ``lookahead`` sets in Redis.
 """
 
 from __future__ import annotations
@@ -56,6 +57,9 @@ def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None
     if request:
         running_bytes = len(encode_command(request))
     ready_bytes = str(session.output_bytes())
+    replica = session.replica
+    buffered_pieces = 0 if replica is None else len(replica.buffered)
+    buffered_bytes = 0 if replica is None else replica.buffered_bytes
     address = session.address
     reader = session.reader
     tracker = session.tracker
@@ -69,9 +73,10 @@ def client_line(session: Session, monotonic_ms: int, request: list[bytes] | None
         f"watch={len(session.watching)} qbuf={reader.held_bytes + running_bytes} "
         f"qbuf-free={reader.free_bytes} argv-mem={sum(map(len, argv))} "
         f"multi-mem={session.transaction_size().argument_bytes} "
-        f"rbs={ready_bytes} rbp={ready_bytes} obl={ready_bytes} oll={session.unsent_pieces} "
-        f"omem={session.unsent_bytes} omem-shared=0 omem-unshared=0 "
-        f"tot-mem={session.memory_bytes() + running_bytes} "
+        f"rbs={ready_bytes} rbp={ready_bytes} obl={ready_bytes} "
+        f"oll={session.unsent_pieces + buffered_pieces} "
+        f"omem={session.unsent_bytes + buffered_bytes} omem-shared=0 omem-unshared=0 "
+        f"tot-mem={session.memory_bytes() + running_bytes + buffered_bytes} "
         f"events={'rw' if session.unsent_bytes else 'r'} "
         f"cmd={session.last_command.name if session.last_command else 'NULL'} "
         f"user={'(superuser)' if session.user is None else decode(session.user)} "

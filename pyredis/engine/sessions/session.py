@@ -93,7 +93,8 @@ class ReplicaState(Protocol):
     """The state of a connected replica, as seen by code outside the replication package."""
 
     acked_ms: int  # the monotonic time of its last sign of life
-    buffered_bytes: int  # stream bytes buffered until its snapshot has been transferred
+    buffered: list[bytes]  # the part of the stream that waits for its snapshot to be transferred
+    buffered_bytes: int  # the total size of those pieces
 
     @property
     def attached(self) -> bool:

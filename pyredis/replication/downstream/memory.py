@@ -17,6 +17,11 @@ def backlog_bytes(primary: Primary) -> int:
     return primary.backlog.length if primary.backlog is not None else 0
 
 
+def excess_bytes(primary: Primary) -> int:
+    """Return the bytes that the backlog holds beyond its size, as it does during a full sync."""
+    return max(0, backlog_bytes(primary) - primary.engine.config.repl_backlog_size)
+
+
 def buffer_bytes(primary: Primary) -> int:
     """Return the total size of the replicas' output buffers, in bytes, not counting the backlog."""
     return sum(session.output_bytes() + session.unsent_bytes for session in primary.replicas)
@@ -24,5 +29,4 @@ def buffer_bytes(primary: Primary) -> int:
 
 def not_counted_bytes(primary: Primary) -> int:
     """Return the bytes exempt from ``maxmemory``: replica buffers and the backlog's excess."""
-    excess = backlog_bytes(primary) - primary.engine.config.repl_backlog_size
-    return buffer_bytes(primary) + max(0, excess)
+    return buffer_bytes(primary) + excess_bytes(primary)
