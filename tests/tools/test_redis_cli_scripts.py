@@ -41,10 +41,26 @@ def ours(capsysbinary: pytest.CaptureFixture[bytes]) -> Run:
     return run
 
 
-def theirs(line: str) -> tuple[int, bytes]:
+def theirs(line: str, stdin: bytes = b"") -> tuple[int, bytes]:
     program = Path(installed_reference()).with_name("redis-cli")
-    ended = subprocess.run([program, *shlex.split(line)], capture_output=True, input=b"")
+    ended = subprocess.run([program, *shlex.split(line)], capture_output=True, input=stdin)
     return ended.returncode, ended.stdout
+
+
+@pytest.mark.usefixtures("reference_server")
+def test_lines_of_input_mean_what_they_do_to_redis_cli(
+    ours: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with local.LocalServer() as server, local.LocalServer() as other:
+        other.call("SET", "a", "of the other server")
+        endings = ["exit", "quit", "QuIt now", '"exit"', "  exit  \r", "MULTI\nexit"]
+        no_endings = ['exit "a', "exits", "ECHO exit", "2 exit", ""]
+        repeats = ["3 INCR a", "0 INCR a", "-1 INCR a", "2x INCR a", "2"]
+        for line in [*endings, *no_endings, *repeats, f"CONNECT 127.0.0.1 {other.target.port}"]:
+            stdin = f"SET a 1\n{line}\nGET a\n".encode()
+            monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin)))
+            options = f"-p {server.target.port}"
+            assert ours(options) == theirs(options, stdin), line
 
 
 @pytest.mark.usefixtures("reference_server")

@@ -28,7 +28,7 @@ from pyredis.tools.console import Arguments, chunks, open_file
 from pyredis.tools.login import SERVER, SERVER_HELP, add_login, locate, own_hosts
 from pyredis.tools.redis_cli import bulk
 from pyredis.tools.redis_cli.reply_format import as_csv, as_json, pretty, raw
-from pyredis.tools.redis_cli.session import Session
+from pyredis.tools.redis_cli.session import Session, is_quit
 
 
 def _parser(program: str) -> argparse.ArgumentParser:
@@ -162,6 +162,8 @@ def _run(session: Session, options: argparse.Namespace) -> int:
 
         return interact(session)
     for line in sys.stdin.buffer:
+        if is_quit(line):
+            break
         session.run_line(line)
     return 0
 

@@ -20,10 +20,10 @@ from prompt_toolkit.layout.processors import AfterInput
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.specs.synopsis import plain
+from pyredis.tools.redis_cli.session import Session, is_quit
 
 if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Spec
-    from pyredis.tools.redis_cli.session import Session
 
 _SECRET: Final = re.compile(
     r"\b(auth2?|setuser|requirepass|(master|primary)auth|(auth|sentinel|key-file)-pass)\b", re.I
@@ -70,9 +70,9 @@ def interact(session: Session) -> int:
             line = editor.prompt(session.prompt)
         except (EOFError, KeyboardInterrupt):
             return 0
+        if is_quit(os.fsencode(line)):
+            return 0
         match line.upper().split():
-            case ["QUIT" | "EXIT"]:
-                return 0
             case ["CLEAR"]:
                 editor.app.renderer.clear()
             case ["HELP" | "?", *words]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import sys
 from collections.abc import Callable, Mapping
@@ -22,6 +23,7 @@ _TEXTS: Final = frozenset(
 )
 """The replies to these commands are text for people, and are printed without quotes."""
 
+_COUNT: Final = re.compile(rb"[+-]?\d{1,18}")
 _REDIRECTION: Final = re.compile(r"(MOVED|ASK) (\d+) (.*):(\d+)")
 _REDIRECTIONS_MAX: Final = 16
 
@@ -101,14 +103,34 @@ class Session:
             self.database = "0"
 
     def run_line(self, line: bytes) -> None:
-        """Split a line of input into arguments, and run it as a command. Raises ClientError."""
+        """Split a line of input into arguments, and run it as a command. Raises ClientError.
+
+        As in redis-cli, a number before the command repeats it, and ``connect HOST PORT`` selects
+        the server for the following lines.
+        """
         try:
             words = split_args(line)
         except ValueError:
             print("Invalid argument(s)", flush=True)
             return
-        if words:
-            self.run(words)
+        match words:
+            case [name, host, port] if name.lower() == b"connect" and port.isdigit():
+                address = os.fsdecode(host)
+                self._move_to(self.target._replace(host=address, port=int(port), unix_path=""))
+            case [count, *command] if command and _COUNT.fullmatch(count):
+                if int(count) <= 0:
+                    print("Invalid redis-cli repeat command option value.", flush=True)
+                for _ in range(int(count)):
+                    self.run(command)
+            case [_, *_]:
+                self.run(words)
+
+    def _move_to(self, target: Target) -> None:
+        """Close the connection, so that the next command connects to ``target``."""
+        if self._client is not None:
+            self._client.close()
+            self._client = None
+        self.target = target
 
     def run(self, words: list[bytes]) -> Reply:
         """Run a command and print its reply. After SUBSCRIBE or MONITOR, keep printing messages.
@@ -216,9 +238,7 @@ class Session:
         redirection = self._redirection(reply)
         if redirection is None or self._in_transaction:
             return False
-        self.connect().close()
-        self._client = None
-        self.target = redirection.target
+        self._move_to(redirection.target)
         if self._show is pretty:
             place = f"slot [{redirection.slot}] located at {self.target.name}"
             print(f"-> Redirected to {place}", flush=True)
@@ -247,6 +267,15 @@ class Session:
             self._in_transaction = False
             if not isinstance(reply, list):  # nothing was executed
                 self.database = self._database_before
+
+
+def is_quit(line: bytes) -> bool:
+    """Return whether a line of input ends the session. As in redis-cli, its first word decides."""
+    try:
+        words = split_args(line)
+    except ValueError:
+        return False
+    return bool(words) and words[0].lower() in (b"quit", b"exit")
 
 
 def _as_text(reply: Reply) -> bytes:
