@@ -20,6 +20,7 @@ FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
 _NOT_COMPARED: Final = {
     "bgsave": ("arguments", "history"),  # Valkey's CANCEL turns the argument into a choice
     "cluster|replicate": ("arguments", "arity"),  # and so does its NO ONE
+    "script|debug": ("arity",),  # Valkey's clients also name the engine
     "xadd": ("history",),  # that of Redis omits IDMP, which its arguments date
 }
 

@@ -30,7 +30,7 @@ PORT_COUNT: Final = 200
 # These ports and their cluster bus ports are below Linux' ephemeral ports.
 PORT_RANGES: Final = range(13000, 20000, PORT_COUNT)
 _HELPER_PORTS: Final = 40  # test_helper.tcl listens on one of the 32 ports below its base port
-_DEBUGGER: Final = re.compile(rb"(?m)^ {4}(r script debug sync)$")
+_DEBUGGER: Final = re.compile(rb"(?m)^ {4}r script debug sync\n(?: {4}r eval .*\n)+")
 OUTPUT: Final = "output.txt"
 
 
@@ -98,10 +98,10 @@ class Runner:
         for path in (folder / "tests/instances.tcl", folder / "tests/support/util.tcl"):
             with path.open("a") as framework:
                 framework.write("\n" + Path(__file__).with_name(path.name).read_text())
-        # pyredis has no debugger for scripts. One request for it is outside of any test, so its
-        # error would end the file.
+        # pyredis has no debugger for scripts. One session with it is outside of any test, so the
+        # refusal of its scripts would end the file.
         for path in folder.glob("tests/unit/scripting.tcl"):
-            path.write_bytes(_DEBUGGER.sub(rb"catch {\1}", path.read_bytes()))
+            path.write_bytes(_DEBUGGER.sub(rb"catch {\n\g<0>}\n", path.read_bytes()))
         (folder / "src").mkdir()
         server = f'{shlex.join(subject.server)} "$@" {shlex.join(subject.arguments)}'
         for name, line in {

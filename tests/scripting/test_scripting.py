@@ -92,10 +92,55 @@ def test_script_cache_matches_redis(both: DifferentialClient) -> None:
     both("EVALSHA", sha, 0)
 
 
-def test_script_debug_accepts_only_no(client: EngineClient) -> None:
+NO_DEBUGGER = b"ERR this server has no debugger for scripts, so the script was not run."
+
+
+@pytest.mark.parametrize("mode", ["YES", "sync", "yes lua", "SYNC LUA"])
+def test_script_debug_refuses_the_scripts_of_its_connection(
+    client: EngineClient, mode: str
+) -> None:
+    script = "return redis.call('INCR', 'runs')"
+    sha = client("SCRIPT", "LOAD", script)
+    assert client("EVAL", script, 0) == 1  # The next requests can take the hot path.
+    assert client("EVALSHA", sha, 0) == 2
+    assert client("SCRIPT", "DEBUG", *mode.split()) == b"OK"
+    for request in ("EVAL", script), ("EVAL_RO", script), ("EVALSHA", sha), ("EVALSHA_RO", sha):
+        assert client(*request, 0).startswith(NO_DEBUGGER)
+    client("MULTI")
+    client("EVAL", script, 0)
+    assert client("EXEC")[0].startswith(NO_DEBUGGER)
+    assert client.another()("EVAL", script, 0) == 3
     assert client("SCRIPT", "DEBUG", "NO") == b"OK"
-    assert client("SCRIPT", "DEBUG", "YES") == b"ERR this server has no debugger for scripts"
-    assert client("SCRIPT", "DEBUG", "x") == b"ERR Use SCRIPT DEBUG YES/SYNC/NO"
+    assert client("EVAL", script, 0) == 4
+
+
+def test_as_in_redis_script_debug_outlasts_reset_and_spares_functions(client: EngineClient) -> None:
+    client(
+        "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return 7 end)"
+    )
+    client("SCRIPT", "DEBUG", "YES")
+    client("RESET")
+    assert client("EVAL", "return 1", 0).startswith(NO_DEBUGGER)
+    assert client("FCALL", "f", 0) == 7
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [
+        ("x", b"ERR Use SCRIPT DEBUG YES/SYNC/NO"),
+        ("NO js", b"ERR No scripting engine found with name 'js' to enable debug"),
+        ("NO lua x", b"ERR wrong number of arguments for 'script|debug' command"),
+    ],
+)
+def test_an_invalid_script_debug_keeps_the_mode(
+    client: EngineClient, arguments: str, error: bytes
+) -> None:
+    client("SCRIPT", "DEBUG", "YES")
+    assert client("SCRIPT", "DEBUG", *arguments.split()) == error
+    assert client("EVAL", "return 1", 0).startswith(NO_DEBUGGER)
+
+
+def test_script_help(client: EngineClient) -> None:
     assert client("SCRIPT", "HELP")[0].startswith(b"SCRIPT <subcommand>")
 
 

@@ -16,6 +16,10 @@ command = CommandGroup("scripting", acl="scripting")
 _FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
 _COMPLEXITY = "That of the script's code, and of the commands that it calls."
 _UNKNOWN_USE = "A script may access its keys in any way, so all kinds of access are assumed."
+_NO_DEBUGGER = (
+    "ERR this server has no debugger for scripts, so the script was not run. "
+    "To run it for real, omit --ldb or send SCRIPT DEBUG NO"
+)
 
 _SHA_BYTES = 40
 
@@ -47,6 +51,8 @@ def _evaluate(
     ctx: DataContext, text: bytes, count: bytes, rest: tuple[bytes, ...], *, read_only: bool
 ) -> Reply:
     feed_monitors(ctx)
+    if ctx.session.wants_debugger:
+        raise Error(_NO_DEBUGGER)
     scripting = ctx.node.scripting
     keys = parse_numkeys(count, rest, NOT_INTEGER)
     return scripting.execute(ctx, scripting.cache(text, keep=False), keys, rest, read_only)
@@ -58,6 +64,8 @@ def _evaluate_sha(
     feed_monitors(ctx)
     if len(sha) != _SHA_BYTES:
         raise Error(NO_SCRIPT)
+    if ctx.session.wants_debugger:
+        raise Error(_NO_DEBUGGER)
     keys = parse_numkeys(count, rest, NOT_INTEGER)
     scripting = ctx.node.scripting
     script = scripting.scripts.get(sha) or scripting.scripts.get(sha.lower())
@@ -218,20 +226,25 @@ def script_kill(ctx: DataContext) -> Reply:
 
 @command(
     "SCRIPT DEBUG",
-    arity=3,
+    arity=-3,
     flags="noscript",
     since="3.2.0",
     complexity="O(1)",
-    usage="<YES | SYNC | NO>",
+    usage="<YES | SYNC | NO> [engine]",
+    history=[("9.1.0", "Takes `engine`.")],
 )
-def script_debug(ctx: Context, mode: bytes) -> Reply:
-    """Sets the script debugging mode. This server has no debugger, so only NO is accepted."""
-    mode = mode.upper()
-    if mode == b"NO":
-        return OK
-    if mode in (b"YES", b"SYNC"):
-        raise Error("ERR this server has no debugger for scripts")
-    raise Error("ERR Use SCRIPT DEBUG YES/SYNC/NO")
+def script_debug(ctx: Context, mode: bytes, engine: bytes = b"lua", *more: bytes) -> Reply:
+    """Sets the debugging mode, in which EVAL and EVALSHA are refused: there is no debugger."""
+    if more:
+        raise Error("ERR wrong number of arguments for 'script|debug' command")
+    if mode.upper() not in (b"YES", b"SYNC", b"NO"):
+        raise Error("ERR Use SCRIPT DEBUG YES/SYNC/NO")
+    if engine.lower() != b"lua":
+        raise Error(b"ERR No scripting engine found with name '%b' to enable debug" % engine)
+    # The mode itself cannot be refused. With --ldb, redis-cli and valkey-cli ignore the reply and
+    # send the script, whose writes the user expects to be rolled back.
+    ctx.session.wants_debugger = mode.upper() != b"NO"
+    return OK
 
 
 @command(

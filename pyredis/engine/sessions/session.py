@@ -177,6 +177,7 @@ class Session:
         "unsent_pieces",
         "user",
         "wanted_bytes",
+        "wants_debugger",
         "watching",
         "write_offset",
     )
@@ -217,6 +218,7 @@ class Session:
         self.reply_mode = REPLY_ON
         self.follows_redirects = False  # CLIENT CAPA redirect
         self.is_import_source = False
+        self.wants_debugger = False  # SCRIPT DEBUG is on; as in Redis, RESET does not end that
         self.no_touch = False
         self.readonly = False  # it has sent READONLY
         self.asking: bool | None = None  # True from ASKING on, False while the next command runs
