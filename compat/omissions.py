@@ -1,16 +1,22 @@
 """What Redis 8.8.0 and Valkey 9.1.0 have and pyredis lacks, each with its reason.
 
-A test compares COMMAND LIST, the option tokens in COMMAND DOCS, CONFIG GET *, and the classes of
-keyspace events. It fails if something is missing that is not listed here, and if something listed
-here is not missing. Some commands of pyredis exist only in cluster mode, so the test includes a
-cluster node's commands. ``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands
-and Lua globals.
+A test compares COMMAND LIST, the option tokens and arities of the commands, visible and hidden
+directives, the options in ``--help``, and the classes of keyspace events. It fails if something
+is missing that is not listed here, and if something listed here is not missing. Some commands of
+pyredis exist only in cluster mode, so the test includes a cluster node's commands.
+``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands and Lua globals.
+
+What is missing is refused. Before you add an entry, find out whether a well-known tool ignores that
+refusal and goes on, as ``redis-cli --ldb`` would after an error to SCRIPT DEBUG.
 """
 
 from __future__ import annotations
 
+import re
 import string
+import subprocess
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Any, Final
 
 from compat.environments import conda_environment, redis_server
@@ -20,6 +26,7 @@ from pyredis.cluster.server.commands import command_table
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.table import BY_NAME
 from pyredis.protocol.specs.synopsis import Argument, arguments
+from pyredis.server.launch import USAGE
 
 REASONS: Final = {
     "Whole slots move with Redis' CLUSTER MIGRATION, not with Valkey's protocol.": (
@@ -36,19 +43,27 @@ REASONS: Final = {
         "geosearch BYPOLYGON, geosearchstore BYPOLYGON, client|list *, client|kill *"
     ),
     "It tunes a mechanism of the C implementation that does not exist here.": (
-        "lookahead, prefetch-batch-max-size, active-defrag-cycle-us, hash-seed"
+        "lookahead, prefetch-batch-max-size, active-defrag-cycle-us, hash-seed, "
+        "io-threads-always-active, min-io-threads-avoid-copy-reply, "
+        "min-string-size-avoid-copy-reply, min-string-size-avoid-copy-reply-threaded"
     ),
+    "The server always behaves as Redis does by default.": (
+        "lazyexpire-nested-arbitrary-keys, cluster-message-gossip-perc"
+    ),
+    "It is Valkey's new name for lua-enable-deprecated-api.": "lua-enable-insecure-api",
+    "It labels a server in the tests of Valkey.": "debug-context",
+    "They test the machine's memory and kernel, not the server.": "--test-memory, --check-system",
     "There is no such transport.": (
         "mptcp, repl-mptcp, rdma-bind, rdma-completion-vector, rdma-port, rdma-rx-size"
     ),
     "announced-version selects what the server reports.": "extended-redis-compatibility",
-    "A cluster has one database, as in Redis.": "cluster-databases",
     "They need Valkey's extensions of the cluster bus. The bus here is that of Redis.": (
         "cluster-announce-client-ipv4, cluster-announce-client-ipv6, "
         "cluster-announce-client-port, cluster-announce-client-tls-port"
     ),
 }
-"""For each reason: commands, ``command TOKEN`` or ``command *`` for options, and directives."""
+"""For each reason: commands, ``command TOKEN`` or ``command *`` for their options, directives, and
+options of the server's command line."""
 
 LISTED: Final = frozenset(name for names in REASONS.values() for name in names.split(", "))
 
@@ -92,7 +107,7 @@ NOT_IN_REDIS: Final = {
     "Hosted services": "close-on-replica-write close-on-slave-write repl-diskless-sync-period",
     "Valkey": """
         availability-zone cluster-blacklist-ttl cluster-config-save-behavior
-        cluster-manual-failover-timeout commandlog-execution-slower-than
+        cluster-databases cluster-manual-failover-timeout commandlog-execution-slower-than
         commandlog-large-reply-max-len commandlog-large-request-max-len commandlog-reply-larger-than
         commandlog-request-larger-than commandlog-slow-execution-max-len
         dual-channel-replication-enabled import-mode log-format log-timestamp-format primaryauth
@@ -114,8 +129,11 @@ def references() -> list[str]:
     return [redis_server(), str(valkey / "bin" / "valkey-server")]
 
 
-def missing(wire: Wire) -> set[str]:
-    """Return the commands, options and directives that a server has and pyredis lacks."""
+def missing(program: str, wire: Wire) -> set[str]:
+    """Return the commands, options and directives that a server has and pyredis lacks.
+
+    ``wire`` is a connection to a process of ``program``.
+    """
 
     def client(*words: str) -> Any:
         return plain(wire.ask(*map(str.encode, words)))
@@ -124,7 +142,16 @@ def missing(wire: Wire) -> set[str]:
     entries = command_table().all(with_families=True)
     ours = {entry.name.lower(): set(own_tokens(arguments(entry.spec))) for entry in entries}
     found = {name.decode().lower() for name in client("COMMAND", "LIST")} - ours.keys()
-    found |= client("CONFIG", "GET", "*").keys() - BY_NAME.keys()
+    # CONFIG GET returns a hidden directive only if it is asked for the exact name.
+    found |= client("CONFIG", "GET", "*", *_possible_names(program)).keys() - BY_NAME.keys()
+    usage = subprocess.run([program, "--help"], capture_output=True, text=True, check=False)
+    for option in _options(usage.stdout + usage.stderr) - _options(USAGE):
+        if option.removeprefix("--") not in BY_NAME:
+            found.add(option)
+    for entry in entries:
+        (info,) = client("COMMAND", "INFO", entry.name)
+        if info and info[1] < 0 < entry.spec.arity:  # A negative arity allows more arguments.
+            found.add(f"{entry.name} with more arguments")
     for command, docs in client("COMMAND", "DOCS").items():
         for name, each in {command.lower(): docs, **docs.get("subcommands", {})}.items():
             if name in ours and each.get("group") != b"module":
@@ -138,6 +165,18 @@ def missing(wire: Wire) -> set[str]:
             if letter.encode() in client("CONFIG", "GET", "notify-keyspace-events").values():
                 found.add(f"event class {letter}")
     return found
+
+
+def _possible_names(program: str) -> set[str]:
+    """Return the strings in an executable file that could be the name of a directive."""
+    texts = re.findall(r"[a-z0-9_-]{2,64}(?=\0)", Path(program).read_text("latin-1"))
+    # A linker may store a string as the end of a longer one.
+    return {text[start:] for text in texts for start in range(len(text))}
+
+
+def _options(usage: str) -> set[str]:
+    """Return the options, such as ``-v`` and ``--version``, in the output of ``--help``."""
+    return set(re.findall(r"(?<=\s)--?[a-z][a-z-]*", usage))
 
 
 def own_tokens(tree: Iterable[Argument]) -> Iterator[str]:
@@ -159,7 +198,7 @@ def all_missing() -> set[str]:
     for program in references():
         server = Follower.reference(program)
         try:
-            found |= missing(server.control)
+            found |= missing(program, server.control)
         finally:
             server.close()
     return found

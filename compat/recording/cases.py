@@ -28,6 +28,7 @@ BUDGET: Final = 60_000
 _CASE_COST: Final = 12  # of a new engine and of comparing its state
 _BYTES_PER_REQUEST: Final = 100
 _OTHER_ERRORS: Final = ("maxmemory-clients", "array-sparse-kmin")  # Redis checks in another order
+_OTHER_VALUES: Final = ("port", "bind", "dir", "save", "repl-rdb-channel")  # than in the reference
 _LENGTH_MAX: Final = 5000  # of an argument that is made as long as a limit
 
 
@@ -48,7 +49,7 @@ def fixed() -> Iterator[Case]:
 def _directives() -> Iterator[str]:
     own = " ".join(NOT_IN_REDIS.values()).split()
     for row in TABLE:
-        if row.name in own or row.name in ("port", "bind", "dir", "save", *OPTIONS):
+        if row.name in own or row.name in (*_OTHER_VALUES, *OPTIONS):
             continue
         yield f"CONFIG GET {row.name}"
         if isinstance(row.kind, Integer) and row.name not in _OTHER_ERRORS:

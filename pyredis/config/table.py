@@ -485,6 +485,9 @@ class Settings:
     dual_channel_replication_enabled: Literal["no"] = choice(
         "no", note="A full sync uses one connection."
     )
+    repl_rdb_channel: Literal["no"] = choice(
+        "no", hidden=True, note="Redis' default is yes. Here a full sync uses one connection."
+    )
     repl_ping_replica_period: int = number(10, 1, aliases=("repl-ping-slave-period",))
     repl_timeout: int = number(60, 1)
     repl_disable_tcp_nodelay: bool = yes_no(default=False)
@@ -565,6 +568,9 @@ class Settings:
     cluster_ping_interval: int = number(0, 0, LONG_MAX, hidden=True)  # 0: half the node timeout
     cluster_manual_failover_timeout: int = number(5000, 1)  # from Valkey, like the next
     cluster_blacklist_ttl: int = number(60, 0, UINT_MAX)
+    cluster_databases: int = number(  # valkey-cli reads it before it moves a slot
+        1, 1, 1, change=AT_START, note="A cluster has one database, as in Redis."
+    )
     cluster_config_save_behavior: Literal["sync", "best-effort"] = choice(
         "best-effort",
         note="Valkey's default is sync: to exit if nodes.conf cannot be written. "
