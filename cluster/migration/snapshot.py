@@ -3,7 +3,7 @@
     short strings       one MSET for many of a slot, since a command costs more than such a key
     values of modules   one RESTORE each
     small streams, arrays and skiplists
-                        one RESTORE each, which keeps every detail, such as a consumer's idle time
+                        one RESTORE each, which keeps details such as a consumer's idle time
     all others          as in a rewritten AOF, so that no command keeps the target busy for long
 
 PEXPIREAT follows for each key with a TTL. Keys that have expired are included, since the stream
