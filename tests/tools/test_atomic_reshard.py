@@ -52,6 +52,12 @@ def test_an_attempt_that_receives_keys_is_never_cut_short() -> None:
     assert "no progress for 10 seconds" in patience.why_exhausted(second_attempt, 99, now_s=110)
 
 
+@pytest.mark.parametrize("state", ["streaming-buffer", "wait-stream-eof"])
+def test_an_attempt_that_applies_writes_is_left_to_the_timeouts_of_the_nodes(state: str) -> None:
+    patience = Patience(10, now_s=0)
+    assert [patience.why_exhausted(task(state), 5, now_s) for now_s in (1, 1000)] == ["", ""]
+
+
 def test_attempts_that_fail_after_some_progress_do_not_go_on_for_ever() -> None:
     patience = Patience(10, now_s=0)
     attempts = [task("accumulate-buffer", retries) for retries in range(5)]

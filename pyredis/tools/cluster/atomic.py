@@ -34,6 +34,7 @@ from pyredis.tools.console import Progress, ToolError, reading_replies
 
 _POLL_S: Final = 0.05
 _MODULE_NAME: Final = re.compile(rb"^module:name=([^,]*)", re.MULTILINE)  # in INFO
+_APPLYING_WRITES: Final = ("streaming-buffer", "wait-stream-eof")
 _CANCEL_S: Final = 3.0  # how long each node may delay a cancellation
 
 
@@ -145,7 +146,9 @@ class Patience:
     def why_exhausted(self, task: Task, keys: int, now_s: float) -> str:
         """Note a task's status and its number of keys. Return a reason to give up, or ""."""
         has_failed_again = task.failures > self._failures
-        if has_failed_again or task.state != self._state or keys > self._most_keys:
+        # Only the two nodes see whether the writes advance. If not, they fail the attempt.
+        may_advance = keys > self._most_keys or task.state in _APPLYING_WRITES
+        if has_failed_again or task.state != self._state or may_advance:
             self._advanced_s = now_s
         self._most_keys = 0 if has_failed_again else max(keys, self._most_keys)
         self._state = task.state
