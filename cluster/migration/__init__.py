@@ -22,6 +22,7 @@ The other modules connect them to a node:
     commands.py   CLUSTER MIGRATION, CLUSTER SYNCSLOTS and TRIMSLOTS
     outgoing.py   the source's two connections
     snapshot.py   the keys of some slots, as commands
+    offsets.py    a correction of the offsets that a Redis target reports
     incoming.py   the target's execution of those commands
     trimming.py   the deletion of the copy that is left over
     replicas.py   what the replicas of both sides are told

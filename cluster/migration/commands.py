@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.migration import replicas
 from pyredis.cluster.migration.outcomes import Channel
-from pyredis.cluster.migration.source import Source
 from pyredis.cluster.migration.target import Target
 from pyredis.cluster.migration.task import State, ranges_text
 from pyredis.cluster.model import slots
@@ -226,9 +225,9 @@ def _request_snapshot(migrations: Migrations, session: Session, task_id: str) ->
 
 
 def _acknowledge(migrations: Migrations, session: Session, state: State, offset: int) -> None:
-    task, outgoing = migrations.task, migrations.outgoing
-    if isinstance(task, Source) and outgoing is not None and session is outgoing.main:
-        migrations.perform(task.on_ack(migrations.engine.monotonic_ms, state, offset))
+    outgoing = migrations.outgoing
+    if outgoing is not None and session is outgoing.main:
+        outgoing.on_ack(state, offset)
 
 
 # TRIMSLOTS

@@ -14,6 +14,7 @@ import sys
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.migration import snapshot
+from pyredis.cluster.migration.offsets import Offsets
 from pyredis.cluster.migration.outcomes import Channel
 from pyredis.cluster.migration.source import SNAPSHOT_FAILED
 from pyredis.cluster.migration.task import State
@@ -52,6 +53,7 @@ class Outgoing:
         self._task = task
         self._perform = perform
         self._reader = RequestReader()
+        self._offsets = Offsets()
         self._has_child = False  # Our child process has not been seen to exit.
         self._has_pipe = False
         self._tail = b""  # the last bytes of the snapshot so far
@@ -213,7 +215,13 @@ class Outgoing:
             if keys and contains(task.slots, slot_of(keys[0])):  # All are in the same slot.
                 command = encode_command(argv)
                 task.stream_bytes += len(command)
+                self._offsets.add_command(len(command))
                 self._engine.push(self.main, command)
+
+    def on_ack(self, target_state: State, offset: int) -> None:
+        """Pass an ACK of the target on to the task."""
+        applied_bytes = self._offsets.applied_bytes(target_state, offset)
+        self._perform(self._task.on_ack(self._engine.monotonic_ms, target_state, applied_bytes))
 
     def end_stream(self) -> None:
         """Stop the stream, and send STREAM-EOF."""

@@ -57,8 +57,8 @@ def begin_handoff(shards: Shards, increments: int) -> Client:
 def acknowledge(shards: Shards, offset: int) -> None:
     """Send an ACK in the name of the target."""
     ack = b"CLUSTER SYNCSLOTS ACK wait-stream-eof %d" % offset
-    shards.main.up.append(encode_command(ack.split()))
-    shards.settle()
+    session, engine = shards.main.session, shards.source.engine
+    shards.source.batch(lambda: engine.feed(session, encode_command(ack.split())))
 
 
 def test_the_pause_lasts_while_the_target_advances(
@@ -122,6 +122,39 @@ def test_false_offsets_do_not_prolong_the_pause(shards: Shards, offsets: list[in
         acknowledge(shards, offset)
         shards.wait(TIMEOUT_MS // len(offsets))
     assert client.replies() == [4]
+
+
+@pytest.mark.parametrize("is_counted_twice", [True, False])
+def test_a_buffer_that_ends_inside_a_command_does_not_end_the_stream_early(
+    shards: Shards, is_counted_twice: bool
+) -> None:
+    """The test plays Redis 8.8, which counts the buffered part twice, or a target that does not."""
+    shards.main.room = 0
+    shards.main.held = True
+    shards.source("INCR", COUNTER)
+    shards.source("SET", key(0), "x" * 1000)
+    shards.source("INCR", COUNTER)
+    size = int(shards.source.info("memory")["mem_cluster_slot_migration_output_buffer"])
+    shards.release()
+    buffered_part = 900
+    excess = buffered_part if is_counted_twice else 0
+    for offset in (INCREMENT_BYTES + buffered_part, size + excess - INCREMENT_BYTES):
+        acknowledge(shards, offset)
+        assert shards.source.state == "handoff"
+    acknowledge(shards, size + excess)
+    assert shards.source.state == "stream-eof"
+
+
+def test_the_target_reports_progress_when_slow_writes_follow_quick_ones(
+    shards: Shards, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shards.main.room = 0
+    shards.source.client.pipeline(*[f"SET {key(0).decode()} quick"] * 200)
+    client = begin_handoff(shards, increments=100)
+    slow_down(shards, monkeypatch, TIMEOUT_MS // 40)
+    shards.main.room = None
+    shards.settle()
+    assert client.replies() == [b"MOVED 100 10.0.0.3:6379"]
 
 
 def test_the_handoff_does_not_begin_while_the_target_applies_its_buffer(

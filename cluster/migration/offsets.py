@@ -1,0 +1,47 @@
+"""Corrects the offsets in the ACKs of a Redis target.
+
+The buffer of a target can end inside a command. Redis 8.8 counts that beginning of a command twice:
+with the rest of its buffer, and again when the whole command has run. From then on, all its offsets
+are too large by that amount. The source would send STREAM-EOF while writes are still missing.
+
+The first ACK after the buffer reveals the error, because its offset lies inside that command:
+
+    stream      | INCR a | SET b .................. | INCR a |
+    first ACK                        ^
+    excess               |<--------->|
+
+A pyredis target counts only complete commands, so its excess is 0.
+"""
+
+from __future__ import annotations
+
+from array import array
+from bisect import bisect_right
+
+from pyredis.cluster.migration.task import State
+
+
+class Offsets:
+    """The offsets of one attempt's stream. Until the excess is known, a command takes 8 bytes."""
+
+    def __init__(self) -> None:
+        self._size = 0
+        self._boundaries = array("q", [0])  # the offsets between two commands
+        self._excess: int | None = None
+
+    def add_command(self, size: int) -> None:
+        """Note that the stream has grown by a command of ``size`` bytes."""
+        self._size += size
+        if self._excess is None:
+            self._boundaries.append(self._size)
+
+    def applied_bytes(self, target_state: State, offset: int) -> int:
+        """Return how many bytes the target has applied, if its ACK has this state and offset."""
+        if target_state is not State.WAIT_STREAM_EOF or offset < 0:
+            return offset
+        if self._excess is None:
+            self._excess = offset - self._boundaries[bisect_right(self._boundaries, offset) - 1]
+            del self._boundaries[:]
+        if offset == self._size:
+            return offset  # A target that counts this command only once must also get STREAM-EOF.
+        return offset - self._excess
