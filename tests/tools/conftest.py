@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pytest
@@ -40,8 +40,8 @@ def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     started = []
 
-    def start(*arguments: str, port: int = 0) -> Up:
-        started.append(Up(tmp_path, *arguments, port=port))
+    def start(*arguments: str, port: int = 0, launcher: Sequence[str] = ()) -> Up:
+        started.append(Up(tmp_path, *arguments, port=port, launcher=launcher))
         started[-1].wait_for("const r = ")
         return started[-1]
 

@@ -9,7 +9,7 @@ import signal
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
@@ -29,13 +29,17 @@ LIMIT_S = 60
 class Up:
     """A ``pyredis up`` process with piped output and a private temporary directory."""
 
-    def __init__(self, folder: Path, *arguments: str, port: int = 0) -> None:
+    def __init__(
+        self, folder: Path, *arguments: str, port: int = 0, launcher: Sequence[str] = ()
+    ) -> None:
+        """Start it. ``launcher`` is the start of a command that replaces itself with the rest."""
         self.port = port or free_group_port()
         self.folder = folder
         self.output = Path(tempfile.mkstemp(dir=folder)[1])
         with self.output.open("wb") as output:
             self.process = subprocess.Popen(
                 [
+                    *launcher,
                     sys.executable,
                     "-m",
                     "pyredis.tools.cli",

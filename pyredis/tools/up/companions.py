@@ -26,7 +26,7 @@ from pyredis.local.ports import EPHEMERAL_PORT_MIN, can_bind
 from pyredis.protocol.client.blocking import Connection, Target, is_listening
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import POLL_S, WatchedGroup
-from pyredis.tools.up.layout import ports_of
+from pyredis.tools.up.layout import LOCALHOST, ports_of
 from pyredis.tools.up.watch import SentinelStatus
 
 _PROGRAMS: Final = {"prometheus": "Prometheus", "haproxy": "HAProxy"}
@@ -44,6 +44,12 @@ def shipped(name: str) -> Path:
     package = Path(pyredis.__file__).parent
     installed = package / "deploy" / name
     return installed if installed.exists() else package.parent / "deploy" / name
+
+
+def _proxy_bind(port: int) -> str:
+    """Return HAProxy's line for a port on those addresses of ``localhost`` that it can have."""
+    addresses = [f"{host}:{port}" for host in LOCALHOST if can_bind(host, port)]
+    return f"bind {','.join(addresses)}\n"
 
 
 class _Alert(NamedTuple):
@@ -174,8 +180,8 @@ class Companions:
             text,
         )
         writes, reads = self._proxy_ports
-        text = text.replace("bind :6379\n", f"bind {HOST}:{writes}\n")
-        text = text.replace("bind :6380\n", f"bind {HOST}:{reads}\n")
+        text = text.replace("bind :6379\n", _proxy_bind(writes))
+        text = text.replace("bind :6380\n", _proxy_bind(reads))
         # Clients speak TLS with the servers themselves, so only the checks need a certificate.
         tls = f"check-ssl verify required ca-file {shlex.quote(login.ca_file)}"
         # Their handshake must end within the interval, also on a busy machine.

@@ -3,6 +3,9 @@
 All servers of a group use the same port on 127.0.0.1, 127.0.0.2 and so on, as they would on
 separate hosts. With ``--host``, and on a system that has only 127.0.0.1, they share one address and
 have consecutive ports. Sentinels listen 20000 ports higher, as they do by default.
+
+For many clients, ``localhost`` means ::1. So a node at 127.0.0.1 also listens there, if the machine
+has that address and ``--bind`` does not say otherwise.
 """
 
 from __future__ import annotations
@@ -27,6 +30,7 @@ from pyredis.tools.up.control import GroupKind
 DEFAULT_PORT: Final = 6379
 CLUSTER_PORT: Final = 7000  # the default with ``--host``; Redis' cluster tutorial has it
 LOCALHOST: Final = (HOST, "::1")
+_LOCALHOST_BIND: Final = (HOST, "-::1")  # The hyphen makes an address optional.
 PORT_MAX: Final = 65_535
 FAILOVER_TIMEOUT_MS: Final = 3000  # After a split vote, Sentinels wait for twice this time.
 _DIRECTIVES: Final = ("appendonly yes",)  # so that acknowledged writes survive ``kill``
@@ -92,18 +96,29 @@ def find_site(host: str, bind: Sequence[str]) -> Site:
             f"No client can connect to {host}. Give --host the address that clients use, "
             f"and add --bind {ANY_ADDRESS}"
         )
-    if not bind:
-        bind = [each for each in _ipv4(host_ips) if is_own(each)][:1]
+    own_ips = [each for each in _ipv4(host_ips) if is_own(each)]
+    if own_ips and not bind:
+        bind = _default_bind(own_ips[0])
     if not bind:
         problem = "is not an address of this machine" if host_ips else "does not resolve here"
         raise ToolError(
             f"--host {host} {problem}. Correct it; or, if it leads clients to this machine, "
             f"say where to listen: --bind ADDRESS, or --bind {ANY_ADDRESS} for all addresses"
         )
-    listening_ips = tuple(ip for value in bind for ip in _bound_by(value))
+    listening_ips = _listening_ips(bind)
     if not _ipv4(listening_ips):
         raise ToolError("--bind needs an IPv4 address of this machine")
     return Site(host, host_ips, tuple(bind), listening_ips)
+
+
+def _default_bind(ip: str) -> tuple[str, ...]:
+    """Return the values of the directive ``bind`` for a node with this address."""
+    return _LOCALHOST_BIND if ip == HOST else (ip,)
+
+
+def _listening_ips(bind: Sequence[str]) -> tuple[str, ...]:
+    """Return the addresses of this machine that the values of ``bind`` mean. Raises ToolError."""
+    return tuple(ip for value in bind for ip in _bound_by(value))
 
 
 def _bound_by(value: str) -> list[str]:
@@ -212,8 +227,7 @@ class Layout(NamedTuple):
 
 def single(port: int, site: Site | None = None) -> Layout:
     """Return the layout of a single standalone server."""
-    directives = (f"bind {HOST} -::1", *_DIRECTIVES)  # The hyphen makes an address optional.
-    nodes = layout.replicated(_nodes(PYREDIS, port, 1, site), _DIRECTIVES if site else directives)
+    nodes = layout.replicated(_nodes(PYREDIS, port, 1, site), _DIRECTIVES)
     return Layout("node", tuple(nodes), site=site)
 
 
@@ -271,10 +285,10 @@ def _nodes(
 ) -> list[NodeSpec]:
     """Return ``count`` nodes with addresses. Raises ToolError if there are too few ports."""
     if site is None and has_addresses(count):
-        return [NodeSpec(program, port, f"127.0.0.{index + 1}") for index in range(count)]
+        return [_node_at(program, f"127.0.0.{index + 1}", port) for index in range(count)]
     if port + count > port_max + 1:
         raise ToolError(f"Not enough ports from {port} for {count} nodes")
-    first = NodeSpec(program, port)
+    first = _node_at(program, HOST, port)
     if site is not None:
         first = first._replace(
             host=site.own_ip,
@@ -282,6 +296,10 @@ def _nodes(
             directives=(f"bind {' '.join(site.bind)}",),
         )
     return [first._replace(port=port + index) for index in range(count)]
+
+
+def _node_at(program: Program, ip: str, port: int) -> NodeSpec:
+    return NodeSpec(program, port, ip, directives=(f"bind {' '.join(_default_bind(ip))}",))
 
 
 def has_addresses(count: int) -> bool:
@@ -300,10 +318,10 @@ def address_in_use(group: Layout) -> str:
     Raises ToolError if there is no permission to listen on one.
     """
     for node in group.nodes:
-        hosts = _ipv4(group.site.listening_ips) if group.site else [node.host]
-        for host, port in itertools.product(hosts, ports_of(node)):
+        bind = group.site.bind if group.site else _default_bind(node.host)
+        for host, port in itertools.product(_listening_ips(bind), ports_of(node)):
             if _is_in_use(host, port):
-                return f"{host}:{port}"
+                return _address(host, port)
     is_at_localhost = group.site is None or group.site.listens_at(HOST)
     return localhost_in_use(group.nodes[0].port) if is_at_localhost else ""
 
@@ -347,17 +365,23 @@ def localhost_in_use(port: int) -> str:
     """Return the address at which a client of ``localhost`` finds a server on a port, or ""."""
     for host in LOCALHOST:
         if is_listening(Target(host, port)):
-            return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+            return _address(host, port)
     return ""
 
 
+def _address(ip: str, port: int) -> str:
+    return f"[{ip}]:{port}" if ":" in ip else f"{ip}:{port}"
+
+
 def _is_in_use(host: str, port: int) -> bool:
-    with socket.socket() as probe:
+    with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
         allow_rebind(probe)
+        if probe.family == socket.AF_INET6:  # As for a server, "::" must not include IPv4.
+            probe.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         try:
             probe.bind((host, port))
         except PermissionError as error:
-            raise ToolError(f"Cannot listen at {host}:{port}: {reason(error)}") from error
+            raise ToolError(f"Cannot listen at {_address(host, port)}: {reason(error)}") from error
         except OSError:
             return True
     return is_listening(Target(host, port))  # some systems let two servers share a port

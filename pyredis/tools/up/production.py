@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.config.kinds import quoted
-from pyredis.local import HOST, NodeSpec
+from pyredis.local import NodeSpec
 from pyredis.protocol.client.blocking import Target
 from pyredis.tools.console import ToolError
-from pyredis.tools.up.layout import Layout
+from pyredis.tools.up.layout import LOCALHOST, Layout
 
 _EVERYTHING: Final = "allkeys allchannels +@all"
 # Whoever may publish to __sentinel__:hello can name any primary to the Sentinels. ACL cannot deny a
@@ -102,7 +102,8 @@ def _provide_certificate(layout: Layout, folder: Path) -> None:
     The address behind the name of ``--host`` may differ from one run with ``--keep`` to the next.
     """
     node_hosts = (host for node in layout.nodes for host in (node.host, node.client_host))
-    hosts = dict.fromkeys([HOST, "localhost", *node_hosts])
+    # Some clients resolve ``localhost`` first, and then expect a certificate for that address.
+    hosts = dict.fromkeys([*LOCALHOST, "localhost", *node_hosts])
     record = folder / "certified-hosts"
     if record.exists() and hosts.keys() <= set(record.read_text("utf-8").split()):
         return
