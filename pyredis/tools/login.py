@@ -171,7 +171,7 @@ def locate(
     elif has_place and not name:
         member = _member_at(target)
     else:
-        member = _member_named(name, options.port or 0)
+        member = _member_named(name, options.port or 0, options.host or "")
     if member is None:
         return target, None
     node, group = member
@@ -255,7 +255,7 @@ def _with_url(target: Target, text: str) -> Target:
     )
 
 
-def _member_named(name: str, port: int) -> tuple[Target, control.Description] | None:
+def _member_named(name: str, port: int, host: str) -> tuple[Target, control.Description] | None:
     """Return the node with this name, and its group. Raises ToolError.
 
     Without a name, it is the primary of the only group, or None if no group runs.
@@ -271,7 +271,7 @@ def _member_named(name: str, port: int) -> tuple[Target, control.Description] | 
         if SERVER.fullmatch(name):
             raise
         raise ToolError(f"{name}: expected HOST:PORT or a URL") from None
-    group = control.describe(control.choose([name], port))
+    group = control.describe(control.choose([name], port, host))
     if name in ("", "primary"):
         name = group["primary"]
     elif name not in group["targets"]:
@@ -282,12 +282,11 @@ def _member_named(name: str, port: int) -> tuple[Target, control.Description] | 
 
 def _member_at(target: Target) -> tuple[Target, control.Description] | None:
     """Return the node of a running group that listens at a target's address, and that group."""
-    host = _DEFAULT.host if target.host == "localhost" else target.host
     if not target.unix_path:
         with contextlib.suppress(ToolError):
             for home in control.running():
                 for node in control.nodes_of(home):
-                    if node.port == target.port and node.is_at(host):
+                    if node.port == target.port and node.is_at(target.host):
                         group = control.describe(home)
                         return Target(*group["targets"][node.name]), group
     return None

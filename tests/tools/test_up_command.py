@@ -174,6 +174,9 @@ def test_another_server_on_the_default_port_is_named(
         wrapper._warn_of_other_server(layout.single(1))
         assert f"listens on 127.0.0.1:{port}" in capsys.readouterr().err
         wrapper._warn_of_other_server(layout.single(port))
+        with monkeypatch.context() as nested:
+            nested.setenv(control.HOME_VARIABLE, "outer")
+            wrapper._warn_of_other_server(layout.single(1))
     wrapper._warn_of_other_server(layout.single(1))
     assert capsys.readouterr().err == ""
 
@@ -247,6 +250,22 @@ def test_actions_find_the_commands_own_group_among_several(up: Wrapper) -> None:
     ended = up.run("--", "sh", "-c", script)
     assert ended.output == "node-1 is killed\nPONG\n"
     assert "This group ends with its command" in ended.errors
+
+
+@pytest.mark.slow
+def test_a_command_can_stop_a_group_that_it_has_started_as_the_message_says(up: Wrapper) -> None:
+    inner = f"pyredis up -d --port {local.free_port()}"
+    script = f"$({inner} | sed -n 's/.*To end it: //p'); redis-cli ping"
+    ended = up.run("--", "sh", "-c", script)
+    assert ended.output == "The group has stopped; its files are deleted\nPONG\n"
+
+
+@pytest.mark.slow
+def test_stop_ends_a_command_that_ignores_sigterm(up: Wrapper) -> None:
+    process = up.start("--", "sh", "-c", "trap '' TERM; echo ready; read line")
+    assert process.stdout.readline() == "ready\n"
+    assert up.run("stop").status == 0
+    assert process.wait(LIMIT_S) == 128 + signal.SIGKILL
 
 
 @pytest.mark.slow

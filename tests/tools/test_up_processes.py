@@ -129,6 +129,24 @@ def test_two_groups_run_side_by_side(start: Start, capsys: pytest.CaptureFixture
 
 
 @pytest.mark.slow
+@pytest.mark.linux("127.0.0.2")
+def test_groups_with_the_same_port_are_stopped_as_the_message_says(
+    start: Start, capsys: pytest.CaptureFixture[str]
+) -> None:
+    first = start()
+    second = start("--host", "127.0.0.2", port=first.port)
+    assert pyredis_up("stop") == 1
+    choices = capsys.readouterr().err.removeprefix("Several groups are running; add ").split(" or ")
+    assert run(capsys, f"cli {choices[1]} SET key second") == "OK\n"
+    assert run(capsys, f"up {choices[1]} node-1: GET key") == "second\n"
+    run(capsys, f"up stop {choices[1]}")
+    assert second.process.wait(LIMIT_S) == 0
+    assert first.ask("EXISTS", "key") == 0
+    run(capsys, f"up stop {choices[0]}")
+    assert first.process.wait(LIMIT_S) == 0
+
+
+@pytest.mark.slow
 def test_unexpected_death_of_a_node_is_reported(start: Start) -> None:
     group = start()
     (pid,) = processes_of(group.folder)

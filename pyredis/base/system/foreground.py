@@ -85,9 +85,13 @@ class ForegroundCommand:
         """Ask the command to end, as SIGTERM does."""
         processes.terminate(self._process)
 
+    def kill(self) -> None:
+        """Kill the command if it still runs."""
+        self._process.kill()
+
     def close(self) -> None:
         """Kill the command if it still runs, and end the witness."""
-        self._process.kill()
+        self.kill()
         self._process.wait()
         if sys.platform != "win32":
             self._witness.communicate()

@@ -83,7 +83,8 @@ The actions are those of the lab's scenarios:
 {_help_on_actions()}
 
 A node is a name (node-2, sentinel-1), an address (127.0.0.2:6379), "primary",
-or in a cluster "primary of slot 7". With several groups, add --port N.
+or in a cluster "primary of slot 7". With several groups, add --port N, and
+--host HOST if they have the same port.
 """
 PORTS_TRIED: Final = 1000
 _FOLLOW_S: Final = 0.2
@@ -93,11 +94,7 @@ def main(arguments: Sequence[str], program: str) -> int:
     """Run ``pyredis up``: start a group, or send a command to a running one. Raises ToolError."""
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # not every terminal has the marks
-    words = list(arguments)
-    if words[:1] == ["--port"] and len(words) > 2 and not words[2].startswith("-"):
-        # Move the option behind the verb and its arguments, but not into a command.
-        end = words.index("--") if "--" in words else len(words)
-        words = [*words[2:end], *words[:2], *words[end:]]
+    words = _with_verb_first(list(arguments))
     verb = words.pop(0) if words and not words[0].startswith("-") else ""
     if verb in KINDS:
         return _start(f"{program} {verb}".rstrip(), verb, words)
@@ -120,30 +117,42 @@ def main(arguments: Sequence[str], program: str) -> int:
     return 0
 
 
+def _with_verb_first(words: list[str]) -> list[str]:
+    """Move a leading ``--port`` or ``--host`` behind the verb and its arguments, if any."""
+    start = 0
+    while start < len(words) and words[start] in ("--port", "--host"):
+        start += 2
+    if start >= len(words) or words[start].startswith("-"):
+        return words
+    end = words.index("--") if "--" in words else len(words)  # A command keeps its own words.
+    return [*words[start:end], *words[:start], *words[end:]]
+
+
 # Commands for a running group
 
 
 def _control(program: str, verb: str, words: list[str]) -> None:
     port = _take_port(program, words)
+    host = _take_host(program, words)
     if not verb.endswith(":"):
         words = ["primary" if each == "leader" else each for each in words]
     if verb == "status":
         if words:
             raise ToolError(f"{program} status shows all nodes: remove {' '.join(words)}")
-        homes = [control.choose((), port)] if port or control.enclosing() else control.running()
-        _print_statuses(homes)
+        wants_one = port or host or control.enclosing()
+        _print_statuses([control.choose((), port, host)] if wants_one else control.running())
     elif verb == "env":
         if words:
             raise ToolError(f"{program} env takes no arguments: remove {' '.join(words)}")
-        _print_variables(control.choose((), port))
+        _print_variables(control.choose((), port, host))
     elif verb == "logs":
-        _print_log(words, port)
+        _print_log(words, port, host)
     elif verb == "stop" and not words:
-        _stop(control.choose((), port))
+        _stop(control.choose((), port, host))
     else:
         if verb in BY_VERB:
             _check_arguments(program, verb, words)
-        home = control.choose([verb.removesuffix(":"), *words], port)
+        home = control.choose([verb.removesuffix(":"), *words], port, host)
         print(control.request(home, "act", verb, *words, limit_s=control.COMMAND_S))
 
 
@@ -160,15 +169,31 @@ def _check_arguments(program: str, verb: str, words: Sequence[str]) -> None:
 
 def _take_port(program: str, words: list[str]) -> int:
     """Remove ``--port N`` from the arguments, and return N; 0 if it is absent."""
+    value = _take_option("--port", words)
+    if value is None:
+        return 0
+    if not value.isdecimal() or not 0 < int(value[:6]) <= PORT_MAX:
+        raise ToolError(f"{program}: --port needs the port of a running group")
+    return int(value)
+
+
+def _take_host(program: str, words: list[str]) -> str:
+    """Remove ``--host HOST`` from the arguments, and return HOST; "" if it is absent."""
+    value = _take_option("--host", words)
+    if value == "":
+        raise ToolError(f"{program}: --host needs the host of a running group")
+    return (value or "").lower()
+
+
+def _take_option(option: str, words: list[str]) -> str | None:
+    """Remove an option from the arguments, and return its value; None if it is absent."""
     for at, word in enumerate(words):
         name, has_value, value = word.partition("=")
-        if name == "--port":
+        if name == option:
             value = value if has_value else "".join(words[at + 1 : at + 2])
-            if not value.isdecimal() or not 0 < int(value[:6]) <= PORT_MAX:
-                raise ToolError(f"{program}: --port needs the port of a running group")
             del words[at : at + (1 if has_value else 2)]
-            return int(value)
-    return 0
+            return value
+    return None
 
 
 def _display() -> tuple[int, bool]:
@@ -198,9 +223,9 @@ def _print_variables(home: Path) -> None:
         print(f"export {name}={shlex.quote(value)}")
 
 
-def _print_log(words: list[str], port: int) -> None:
+def _print_log(words: list[str], port: int, host: str) -> None:
     name = " ".join(each for each in words if each not in ("-f", "--follow"))
-    home = control.choose([name], port)
+    home = control.choose([name], port, host)
     text, name, position = control.request(home, "log", name, 0, *_display())
     print(text, end="", flush=True)
     with contextlib.suppress(control.StoppedError):
@@ -342,20 +367,23 @@ def _start_in_background(words: Sequence[str]) -> None:
         errors.seek(0)
         print(errors.read().decode(errors="replace"), end="", file=sys.stderr)
     _print_status(home)
-    print("The group runs in the background. To end it: pyredis up stop")
+    is_only_group = control.running() == [home] and not control.enclosing()
+    options = "" if is_only_group else f" {control.options_for(home)}"
+    print(f"The group runs in the background. To end it: pyredis up stop{options}")
 
 
 def _conflict_at(address: str) -> str:
     """Say that an address is in use, and by which group of this user, if any."""
     host, _, port = address.rpartition(":")
     with contextlib.suppress(ToolError):  # No group is running.
-        for nodes in map(control.nodes_of, control.running()):
-            for node in nodes:
+        for home in control.running():
+            for node in control.nodes_of(home):
                 overlaps = host == ANY_ADDRESS or node.is_at(ANY_ADDRESS) or node.is_at(host)
                 if node.port == int(port) and overlaps:
+                    options = control.options_for(home)
                     return (
                         f"{address} is in use by {node.name} of another pyredis up. To see it: "
-                        f"pyredis up status; to end it: pyredis up stop --port {nodes[0].port}."
+                        f"pyredis up status; to end it: pyredis up stop {options}."
                     )
     return f"{address} is in use."
 

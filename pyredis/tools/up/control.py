@@ -51,7 +51,8 @@ class NodeEntry(NamedTuple):
 
     def is_at(self, host: str) -> bool:
         """Return whether an IP address or a name means this node's host."""
-        return host == self.host or host in self.aliases
+        hosts = (self.host, *self.aliases)
+        return host in hosts or (host == "localhost" and "127.0.0.1" in hosts)
 
 
 class Description(TypedDict):
@@ -64,6 +65,7 @@ class Description(TypedDict):
     targets: dict[str, list[Any]]  # by name: the fields of a ``Target``, with its login
     primary: str  # the name of the node that the tools connect to by default
     keep: str  # the directory of ``--keep``, or ""
+    process_id: int  # of ``pyredis up``
     is_ready: bool
     last_failover: list[str]  # lines of text
 
@@ -160,35 +162,68 @@ def running() -> list[Path]:
     return found
 
 
-def choose(words: Iterable[str], port: int = 0) -> Path:
-    """Return the directory of the only group, or of the one with a ``port`` or a node in ``words``.
+def choose(words: Iterable[str], port: int = 0, host: str = "") -> Path:
+    """Return the directory of the only group, or of the one that the arguments select.
 
-    Without a port, the command of ``pyredis up --`` always gets its own group. Raises ToolError if
-    there is no such group, or if there are several.
+    ``port`` and ``host`` are those of one of its nodes, and ``words`` may name a node. Without
+    ``port`` and ``host``, the command of ``pyredis up --`` always gets its own group. Raises
+    ToolError if there is no such group, or if there are several.
     """
-    if not port and (home := enclosing()):
-        return home
-    homes = running()
-    if len(homes) == 1 and not port:
-        return homes[0]
-    groups = {home: nodes_of(home) for home in homes}
+    if not port and not host:
+        if home := enclosing():
+            return home
+        if len(homes := running()) == 1:
+            return homes[0]
+    groups = _nodes_by_home()
     named = set(re.split("[ ,{}]", " ".join(words)))
 
-    def groups_with(is_wanted: Callable[[NodeEntry], bool]) -> list[Path]:
-        return [home for home, nodes in groups.items() if any(map(is_wanted, nodes))]
-
-    by_port = groups_with(lambda node: node.port == port)
-    if port and not by_port:
-        raise ToolError(f"No group is running on port {port}")
+    def is_selected(node: NodeEntry) -> bool:
+        return port in (0, node.port) and (not host or node.is_at(host))
 
     def is_addressed(node: NodeEntry) -> bool:
-        return any(f"{host}:{node.port}" in named for host in (node.host, *node.aliases))
+        return any(f"{each}:{node.port}" in named for each in (node.host, *node.aliases))
 
-    by_address = groups_with(is_addressed)
-    by_name = groups_with(lambda node: node.name in named)
-    found = by_port or by_address or by_name or homes
+    found = [home for home, nodes in groups.items() if any(map(is_selected, nodes))]
+    if not found:
+        places = [f" at {host}" if host else "", f" on port {port}" if port else ""]
+        raise ToolError(f"No group is running{''.join(places)}")
+    # Groups on different hosts can have ports in common. The address of its first node identifies
+    # a group, so that node counts more than the others.
+    preferences: list[Callable[[list[NodeEntry]], bool]] = [
+        lambda nodes: any(map(is_addressed, nodes)),
+        lambda nodes: nodes[0].port == port,
+        lambda nodes: nodes[0].host == host,
+        lambda nodes: any(node.name in named for node in nodes),
+    ]
+    for is_preferred in preferences:
+        found = [home for home in found if is_preferred(groups[home])] or found
     if len(found) > 1:
-        ports = sorted(groups[home][0].port for home in found if groups[home])
-        choices = " or ".join(f"--port {each}" for each in ports)
-        raise ToolError(f"Several groups are running; add {choices}")
+        raise ToolError(_advice_on_several(found))
     return found[0]
+
+
+def options_for(home: Path) -> str:
+    """Return the options that select a running group among all others. Raises ToolError."""
+    first_nodes = {each: nodes[0] for each, nodes in _nodes_by_home().items()}
+    if (own := first_nodes.pop(home, None)) is None:
+        raise StoppedError
+    if any(other.port == own.port for other in first_nodes.values()):
+        return f"--port {own.port} --host {own.host}"
+    return f"--port {own.port}"
+
+
+def _nodes_by_home() -> dict[Path, list[NodeEntry]]:
+    """Return the nodes of each running group. Raises ToolError if there is no group."""
+    return {home: nodes for home in running() if (nodes := nodes_of(home))}
+
+
+def _advice_on_several(homes: Sequence[Path]) -> str:
+    """Say how to select one of these groups. Raises ToolError."""
+    choices = sorted({options_for(home) for home in homes})
+    if len(choices) > 1:
+        return f"Several groups are running; add {' or '.join(choices)}"
+    commands = " or ".join(f"kill {describe(home)['process_id']}" for home in homes)
+    return (
+        "Several groups have the same address, as in different network namespaces. "
+        f"To end one: {commands}"
+    )

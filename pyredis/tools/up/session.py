@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import itertools
+import os
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
@@ -203,6 +204,7 @@ class Session:
             "targets": {each.name: [*each.target] for each in layout.nodes},
             "primary": self.group.entry().name,
             "keep": str(self._keep or ""),
+            "process_id": os.getpid(),
             "is_ready": self._is_ready,
             "last_failover": self.group.last_failover(),
         }

@@ -11,6 +11,8 @@ import contextlib
 import os
 import sys
 import tempfile
+import time
+from math import inf
 from typing import Final
 
 from pyredis.base.system.foreground import ForegroundCommand
@@ -27,6 +29,7 @@ _CANNOT_RUN: Final = 126
 _NOT_FOUND: Final = 127
 _POLL_MIN_S: Final = 0.002
 _POLL_MAX_S: Final = 0.05
+_STOP_S: Final = 10.0  # the time that ``pyredis up stop`` gives the command to end
 
 
 def run(plan: Plan) -> int:
@@ -52,6 +55,8 @@ def run(plan: Plan) -> int:
 
 
 def _warn_of_other_server(layout: Layout) -> None:
+    if control.enclosing():
+        return  # That server belongs to an enclosing ``pyredis up``, or that one has warned of it.
     is_ours = any(node.port == DEFAULT_PORT for node in layout.nodes)
     if not is_ours and (address := localhost_in_use(DEFAULT_PORT)):
         print(
@@ -99,10 +104,14 @@ def _prepare_environment(session: Session, plan: Plan) -> dict[str, str]:
 
 def _serve_until_exit(session: Session, command: ForegroundCommand) -> int:
     poll_s = _POLL_MIN_S
+    kill_at_s = inf
     while (status := command.poll()) is None:
         if session.stopping.is_set():
             session.stopping.clear()
             command.terminate()
+            kill_at_s = min(kill_at_s, time.monotonic() + _STOP_S)
+        if time.monotonic() >= kill_at_s:  # An interactive shell ignores SIGTERM, for example.
+            command.kill()
         session.serve(poll_s)
         # The end of a short command is noticed soon, and a long one costs little CPU time.
         poll_s = min(2 * poll_s, _POLL_MAX_S)
