@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -17,9 +18,11 @@ from pyredis.local.process import Member, Process
 from pyredis.local.waiting import wait_until
 from pyredis.protocol.client.blocking import Client, ResponseError
 from pyredis.protocol.client.info import parse_info
-from pyredis.protocol.nodes import divide_slots, read_line
+from pyredis.protocol.nodes import Line, divide_slots, read_line
 
 _WRITE_POLL_S: Final = 0.002
+_PING_INTERVAL: Final = "cluster-ping-interval"
+_QUICK_PING_MS: Final = 250
 
 
 @dataclass
@@ -133,6 +136,17 @@ class LocalCluster(LocalGroup):
             primary, *replicas = (by_endpoint[node.client_endpoint] for node in shard)
             self.shards.append(Shard(primary, replicas, tag_of((first + last) // 2).decode()))
 
+    def start(self) -> None:
+        """Start the nodes, and wait until the cluster is stable and clients see its replicas.
+
+        Raises:
+            StartError: A program cannot be run, or has exited.
+            WaitTimeoutError: A member is not ready, or the cluster is not stable, after 60 seconds.
+            ClientError: A running member cannot be reached, or replies with an error.
+        """
+        super().start()
+        announce_replicas(self.members, STABLE_S)
+
     def is_stable(self) -> bool:
         """Return whether all nodes are running and agree on the state of the cluster.
 
@@ -170,9 +184,61 @@ def is_converged(nodes: Sequence[Process | Client]) -> bool:
         raise
 
 
+def announce_replicas(nodes: Sequence[Process | Client], timeout_s: float) -> None:
+    """Make the CLUSTER SLOTS of each node list the replicas. The data and the settings are kept.
+
+    That reply omits a replica until the node has heard that its replication offset is above 0.
+    Without writes, the offset first grows with the primary's PING, after up to ten seconds.
+
+    Raises WaitTimeoutError or ClientError.
+    """
+
+    def advance_offsets_and_check() -> bool:
+        for node in nodes:
+            _advance_offset(node)
+        return all(map(_lists_replicas, nodes))
+
+    if all(map(_lists_replicas, nodes)):
+        return
+    with contextlib.ExitStack() as restorations:
+        # The nodes learn the offsets from each other's pings, which can be many seconds apart.
+        for node in nodes:
+            with contextlib.suppress(ResponseError):  # Without CONFIG, it only takes longer.
+                match node.call("CONFIG", "GET", _PING_INTERVAL):
+                    case [_, usual]:  # Redis 7.0 lacks this directive.
+                        node.call("CONFIG", "SET", _PING_INTERVAL, _QUICK_PING_MS)
+                        restorations.callback(node.call, "CONFIG", "SET", _PING_INTERVAL, usual)
+        wait_until(advance_offsets_and_check, timeout_s, "CLUSTER SLOTS lists the replicas")
+
+
+def _advance_offset(node: Process | Client) -> None:
+    """Let a primary whose offset is 0 send its replicas a command that changes no data."""
+    match node.call("ROLE"):
+        case [b"master", 0, replicas] if replicas:
+            # A WAIT that cannot be satisfied sends them REPLCONF GETACK. It ends after 1 ms.
+            node.call("WAIT", len(replicas) + 1, 1)
+
+
+def _lists_replicas(node: Process | Client) -> bool:
+    """Return whether a node's CLUSTER SLOTS has all replicas of its slots, except failed ones."""
+    lines = _known_nodes(node)
+    owners = {line.id for line in lines if line.slots}
+    replicas = {line.id for line in lines if line.primary_id in owners and "fail" not in line.flags}
+    listed = {
+        node_id.decode()
+        for _first, _last, *servers in node.call("CLUSTER", "SLOTS")
+        for _host, _port, node_id, *_ in servers
+    }
+    return replicas <= listed
+
+
+def _known_nodes(node: Process | Client) -> list[Line]:
+    return [read_line(line) for line in node.call("CLUSTER", "NODES").decode().splitlines()]
+
+
 def _view(node: Process | Client, size: int) -> frozenset[tuple[object, ...]] | None:
     """Return ID, host name, primary, slots and epoch of each known node; None if in flux."""
-    lines = [read_line(line) for line in node.call("CLUSTER", "NODES").decode().splitlines()]
+    lines = _known_nodes(node)
     are_healthy = all(
         line.is_linked and line.is_member and not line.flags & {"fail", "fail?"} for line in lines
     )

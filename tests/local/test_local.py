@@ -134,6 +134,8 @@ def test_sentinel_failover() -> None:
 @pytest.mark.needs("redis-server")
 def test_failover_in_a_mixed_cluster() -> None:
     with local.LocalCluster([(local.PYREDIS, local.REDIS)] * 3) as cluster:
+        for member in cluster.members:
+            assert [len(servers) for _, _, *servers in member.call("CLUSTER", "SLOTS")] == [2] * 3
         shard = cluster.shards[1]
         shard.fail_over()
         assert shard.primary.node.program == local.REDIS

@@ -328,11 +328,14 @@ a h:1@2 master - 0 0 1 connected 0-9
 b h:2@3 master - 0 0 2 connected 10-16383
 c h:3@4 slave a 0 0 1 connected
 """
+SLOTS = [[0, 9, ["h", 1, "a"], ["h", 3, "c"]], [10, 16383, ["h", 2, "b"]]]
+SLOTS_WITHOUT_REPLICA = [[0, 9, ["h", 1, "a"]], [10, 16383, ["h", 2, "b"]]]
 
 
 @pytest.fixture
 def shards(world: World) -> Iterator[local.LocalCluster]:
     world.script("123", "CLUSTER NODES", NODES)
+    world.script("123", "CLUSTER SLOTS", SLOTS)
     world.script("123", "CLUSTER INFO", info(cluster_state="ok"))
     world.script("12", "ROLE", PRIMARY)
     world.script("3", "ROLE", replica_of(1))
@@ -360,6 +363,37 @@ def test_one_flaw_makes_a_cluster_unstable(
 ) -> None:
     world.script(ports, command, reply)
     assert not shards.is_stable()
+
+
+def test_replicas_are_announced_to_every_node(world: World, shards: local.LocalCluster) -> None:
+    world.script("1", "ROLE", ["master", 0, [["h", "3", "0"]]], ["master", 37, [["h", "3", "37"]]])
+    world.script("1", "WAIT", 1)
+    world.script("3", "CLUSTER SLOTS", *[SLOTS_WITHOUT_REPLICA] * 3, SLOTS)
+    world.script("1", "CONFIG GET", ["cluster-ping-interval", "700"])
+    world.script("1", "CONFIG SET", "+OK")
+    world.script("2", "CONFIG GET", [])
+    world.script("3", "CONFIG GET", "-NOPERM")
+    world.taken()
+    cluster.announce_replicas(shards.members, 60)
+    assert world.taken("send 127.0.0.1:1 CONFIG SET", "send 127.0.0.1:1 WAIT") == [
+        "send 127.0.0.1:1 CONFIG SET cluster-ping-interval 250",
+        "send 127.0.0.1:1 WAIT 2 1",
+        "send 127.0.0.1:1 CONFIG SET cluster-ping-interval 700",
+    ]
+    assert len(shards.members[2].call("CLUSTER", "SLOTS")[0]) == len(SLOTS[0])
+    world.script("2", "CLUSTER SLOTS", SLOTS_WITHOUT_REPLICA)
+    with pytest.raises(local.WaitTimeoutError):
+        cluster.announce_replicas(shards.members, 1)
+    assert world.taken("send")[-1].endswith("CONFIG SET cluster-ping-interval 700")
+
+
+@pytest.mark.parametrize(("old", "new"), [("slave", "slave,fail"), (" 0-9", "")])
+def test_replicas_that_are_never_listed_are_not_awaited(
+    world: World, shards: local.LocalCluster, old: str, new: str
+) -> None:
+    world.script("123", "CLUSTER NODES", NODES.replace(old, new))
+    world.script("123", "CLUSTER SLOTS", SLOTS_WITHOUT_REPLICA)
+    cluster.announce_replicas(shards.members, 0)
 
 
 def test_shard_fails_over_and_is_restored(world: World, shards: local.LocalCluster) -> None:

@@ -10,6 +10,7 @@ import pytest
 from redis.cluster import RedisCluster
 
 from pyredis.local import addresses, free_port
+from pyredis.protocol.client.blocking import Client, Target
 from pyredis.tools import cli
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import clients, command, layout, options
@@ -243,3 +244,15 @@ def test_the_snippet_for_a_cluster_outlasts_its_first_node(start: Start, capsys:
     assert isinstance(client, RedisCluster)
     with client:
         assert len(client.get_primaries()) == 3
+
+
+@pytest.mark.slow
+def test_every_node_of_a_ready_cluster_lists_the_replicas(start: Start) -> None:
+    # With these settings, no routine PING reveals a replica during the test.
+    rare_pings = "--repl-ping-replica-period=600", "--node-timeout=600s"
+    group = start("cluster", "--host=127.0.0.1", *rare_pings, port=consecutive_ports(6))
+    for port in range(group.port, group.port + 6):
+        with Client(Target(port=port)) as node:
+            assert [len(servers) for _, _, *servers in node.call("CLUSTER", "SLOTS")] == [2] * 3
+            assert node.config("cluster-ping-interval") == "0"
+            assert node.info("persistence")["aof_current_size"] == node.info()["aof_base_size"]
