@@ -147,6 +147,16 @@ def test_groups_with_the_same_port_are_stopped_as_the_message_says(
 
 
 @pytest.mark.slow
+def test_the_tools_still_reach_a_sentinel_whose_password_is_removed(
+    start: Start, capsys: pytest.CaptureFixture[str]
+) -> None:
+    start("sentinel", "--replicas=0", "--sentinels=1", "--requirepass=secret")
+    run(capsys, "up sentinel-1: ACL SETUSER default nopass")
+    assert run(capsys, "up sentinel-1: PING") == "PONG\n"
+    assert run(capsys, "why").startswith("Group mymaster: no failover is needed")
+
+
+@pytest.mark.slow
 def test_unexpected_death_of_a_node_is_reported(start: Start) -> None:
     group = start()
     (pid,) = processes_of(group.folder)

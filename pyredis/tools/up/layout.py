@@ -33,7 +33,7 @@ LOCALHOST: Final = (HOST, "::1")
 _LOCALHOST_BIND: Final = (HOST, "-::1")  # The hyphen makes an address optional.
 PORT_MAX: Final = 65_535
 FAILOVER_TIMEOUT_MS: Final = 3000  # After a split vote, Sentinels wait for twice this time.
-_DIRECTIVES: Final = ("appendonly yes",)  # so that acknowledged writes survive ``kill``
+_DIRECTIVES: Final = ("appendonly yes",)  # so that a node has its data after ``kill``
 _HA_PREFIX: Final = "ha-"
 _SHARED_PREFIXES: Final = (_HA_PREFIX, "loglevel ", "log-", "syslog-", "hide-user-data-from-log ")
 """What Sentinels get too. A limit such as ``maxclients`` is meant for the application's servers."""
@@ -209,10 +209,14 @@ class Layout(NamedTuple):
             own = (f"cluster-secret {secrets.token_hex(32)}", *own)
         if self.is_exposed and self.is_pyredis:
             own = (f"metrics-bind {HOST}", *own)
-        servers = (n._replace(directives=n.directives + own) for n in self.servers)
-        sentinels = (n._replace(directives=n.directives + monitoring) for n in self.sentinels)
         login = Target(password=password)
-        return self._replace(nodes=tuple(n._replace(login=login) for n in (*servers, *sentinels)))
+        servers = (n._replace(directives=n.directives + own, login=login) for n in self.servers)
+        if password:  # With a user name, AUTH also succeeds after the password has been removed.
+            login = login._replace(user="default")
+        sentinels = (
+            n._replace(directives=n.directives + monitoring, login=login) for n in self.sentinels
+        )
+        return self._replace(nodes=(*servers, *sentinels))
 
     def served_by(self, program: Program) -> Layout:
         """Return a copy whose data servers run ``program``, a redis-server compatible binary."""
