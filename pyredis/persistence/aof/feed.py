@@ -2,17 +2,19 @@
 
 The feed buffers the commands of each completed atomic unit (a command, transaction or script).
 ``flush`` runs once per batch of commands, before any reply is sent, and writes the buffer with a
-single call. An acknowledged write therefore survives a crash of the process. Whether it survives a
-crash of the host depends on ``appendfsync``:
+single call. What is written survives a crash of the process, and what is fsynced also survives a
+crash of the host. ``appendfsync`` decides which acknowledged writes a crash can lose:
 
 * ``always``: the file is fsynced before the replies are sent. If the write or the fsync fails,
   that guarantee cannot be met and the server exits.
-* ``everysec``: a background fsync runs once per second, so a second of writes may be lost.
-  A write could block during that fsync, so it is postponed for up to two seconds.
-* ``no``: the operating system decides when to flush.
+* ``everysec``: a background fsync runs once per second, and a crash of the host loses the writes
+  that no fsync has finished. A write could block during that fsync, so it is postponed for up to
+  two seconds. The replies are sent anyway, so even a crash of the process loses those writes.
+* ``no``: no write is postponed, and the operating system decides when to flush.
 
 ``progress.py`` records how far the file has been written and fsynced. Commands that could not be
-written stay in the buffer; ``errors.py`` describes what else follows from a disk error.
+written stay in the buffer, where a crash loses them; ``errors.py`` describes what else follows from
+a disk error.
 
 Modeled on Redis' ``feedAppendOnlyFile`` and ``flushAppendOnlyFile``; the log messages match Redis'.
 Differs from Redis: data already written is fsynced even while further writes fail.
