@@ -13,11 +13,13 @@ from pyredis.data.structures.index import KeyIndex
 from pyredis.engine.gates import GateOrder
 from pyredis.engine.memory.eviction import Evictor, time_limit_ns
 from pyredis.protocol.resp import encode_command
+from tests.scripting.helpers import slow_pair
 from tests.support import DifferentialClient, EngineClient, new_client
 from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
 
 OOM = b"OOM command not allowed when used memory > 'maxmemory'."
+SLOW_LOOP = "for i = 1, 100 do redis.call('PING') end"  # for the clock of ``slow_pair``
 
 
 def used(client: EngineClient) -> int:
@@ -469,6 +471,23 @@ def test_no_eviction_inside_a_transaction() -> None:
     client("DBSIZE")
     before, *_, after = client("EXEC")
     assert after == before + 10
+
+
+def test_a_slow_script_keeps_its_keys_while_other_clients_are_answered() -> None:
+    caller, _, requests, replies = slow_pair()
+    caller("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", used(caller) + 50_000)
+    requests.append(("PING",))
+    script = f"redis.call('SETRANGE', 'k', 99999, 'x') {SLOW_LOOP} return redis.call('STRLEN', 'k')"
+    assert caller("EVAL", script, 0) == 100_000
+    assert (replies[0][:4], caller("EXISTS", "k")) == (b"BUSY", 0)
+
+
+def test_a_full_server_answers_busy_during_a_slow_script() -> None:
+    caller, _, requests, replies = slow_pair()
+    caller("CONFIG", "SET", "maxmemory", 1)
+    requests.append(("SET", "k", "v"))
+    caller("EVAL", SLOW_LOOP, 0)
+    assert replies[0].startswith(b"BUSY")
 
 
 def test_no_accounting_without_a_limit(client: EngineClient) -> None:

@@ -8,6 +8,7 @@ from pyredis.engine.memory.sampling import Sampler
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import EngineClient, new_client
 from tests.support.clocks import TickingClock
+from tests.support.group import Group
 from tests.support.lines import connect, cron, info, pipeline, run
 from tests.support.observe import Observer
 from tests.support.simserver import SimServer
@@ -148,6 +149,21 @@ def test_writes_are_refused_one_byte_above_the_limit(
     assert client("SET", "j", "v").startswith(reply)
 
 
+def test_the_write_after_the_last_possible_eviction_is_refused() -> None:
+    client = new_client(maxmemory="1gb", maxmemory_policy="volatile-lru")
+    run(client, "SET victim v EX 1000")
+    leave_room(client, 1000)
+    accepted, refused = pipeline(client, f"SET large {'x' * 5000}", "SET k v")
+    assert (accepted, refused[:3], client("KEYS", "*")) == (b"OK", b"OOM", [b"large"])
+
+
+def test_a_database_without_eligible_keys_loses_its_turn() -> None:
+    client = new_client()
+    run(client, "SELECT 1", "SET kept v", "SELECT 2", "SET victim v EX 1000")
+    victim = Sampler(client.engine.ks, "volatile-random").victim(1)
+    assert victim == (client.engine.ks.dbs[2], b"victim")
+
+
 def test_ttls_alone_can_fill_the_server() -> None:
     client = aged_keys(10)
     leave_room(client, 500)
@@ -212,6 +228,15 @@ def test_a_full_primary_that_becomes_a_replica_ignores_its_limit_until_promoted(
         run(client, "REPLICAOF 10.0.0.1 1", "SET k v", "REPLICAOF NO ONE")
 
 
+def test_a_replica_that_has_evicted_keys_passes_its_history_to_nobody() -> None:
+    primary, replica = Group().pair(replica_ignore_maxmemory="no", maxmemory_policy="allkeys-lru")
+    primary("SET", "a", 1)
+    replica("CONFIG", "SET", "maxmemory", 1)
+    replica("REPLICAOF", "NO", "ONE")
+    replid, _ = primary.position
+    assert replid not in replica.info().values()
+
+
 def test_growth_in_place_counts_after_swapdb(client: EngineClient) -> None:
     run(client, "CONFIG SET maxmemory 40000", "RPUSH list v", "SWAPDB 0 9", "SELECT 9")
     client("RPUSH", "list", "x" * 50_000)
@@ -235,9 +260,9 @@ def test_nothing_is_evicted_while_the_aof_is_loaded() -> None:
 # Eviction that takes several batches
 
 
-def slow_server(keys: int) -> EngineClient:
-    """Return a client of a server on which each reading of the clock takes 10 ms."""
-    clock = TickingClock(10_000)
+def slow_server(keys: int, step_us: int = 10_000) -> EngineClient:
+    """Return a client of a server on which each reading of the clock takes ``step_us``."""
+    clock = TickingClock(step_us)
     server = SimServer(SimDisk(), clock, appendonly="no", enable_debug_command="yes")
     run(server.client, f"DEBUG POPULATE {keys}")
     return server.client
@@ -263,3 +288,41 @@ def test_a_lowered_limit_delays_no_write_and_is_reached_without_further_input() 
     assert keys > 100
     run_due_batches(client)
     assert client("DBSIZE") == 0
+
+
+def test_each_command_helps_a_little_and_the_end_of_the_batch_does_more() -> None:
+    client = slow_server(1000, step_us=100)
+    run(client, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru")
+    run_due_batches(client)
+    _, first, second = pipeline(client, "CONFIG SET maxmemory 1", "DBSIZE", "DBSIZE")
+    assert first - second == 16
+    assert second - len(client.engine.ks.dbs[0].data) > 16
+
+
+def test_noloop_applies_to_a_write_that_has_helped_to_evict() -> None:
+    client = slow_server(0)
+    run(client, "CONFIG SET maxmemory 1gb maxmemory-policy volatile-lru")
+    run(client, *(f"SET {number} v EX 1000" for number in range(100)))
+    run(client, "HELLO 3", "CLIENT TRACKING ON NOLOOP", "GET k")
+    assert pipeline(client, "CONFIG SET maxmemory 1", "SET k v") == [b"OK", b"OK"]
+
+
+@pytest.mark.parametrize(
+    ("request_text", "waits"),
+    [("GET k", False), ("PUBLISH c m", False), ("CLIENT ID", False), ("EVAL return 0", True)],
+)
+def test_only_what_may_use_more_memory_waits_for_the_measurement(
+    request_text: str, waits: bool
+) -> None:
+    client = slow_server(2100)
+    replies = pipeline(client, "CONFIG SET maxmemory 1gb", request_text)
+    assert len(replies) == (1 if waits else 2)
+
+
+def test_a_woken_client_keeps_its_turn_during_the_measurement() -> None:
+    client = slow_server(2100)
+    first, second = client.another(), client.another()
+    first.send("BLMOVE", "queue", "taken", "LEFT", "LEFT", 0)
+    second.send("BLPOP", "queue", 0)
+    pipeline(client, "MULTI", "RPUSH queue a", "CONFIG SET maxmemory 1gb", "EXEC", "PING")
+    assert (first.replies(), second.replies()) == ([b"a"], [])
