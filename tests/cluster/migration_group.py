@@ -14,6 +14,7 @@ from pyredis.cluster.rules import claims, epochs, roles
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode, Service
 from pyredis.protocol.nodes import InitialNode, nodes_conf
+from pyredis.server.inmemory.disk import SimDisk
 from tests.support.cluster_node import Shell
 from tests.support.group import Group, Member, Wire
 
@@ -26,6 +27,10 @@ SETTINGS = {"cluster_node_timeout": 10**9, "repl_diskless_sync_period": 0}
 def key(name: object, slot: int = FIRST) -> bytes:
     """Return a key in a slot. By default, that is one of the slots that move."""
     return b"{%b}%b" % (tag_of(slot), str(name).encode())
+
+
+STAYS = key("stays", 5000)  # on the source
+OWN = key("own", 9000)  # on the target
 
 
 class _Shell(Shell):
@@ -63,6 +68,13 @@ class Node(Member):
         else:
             own = event._replace(link=event.link - MIGRATION_LINKS)
             self.batch(lambda: self.service.migrations.deliver(own))
+
+    def replace(self) -> None:
+        """Start this replica again without its data, so that it needs a full sync."""
+        self.kill()
+        self.disk = SimDisk()
+        self.boot()
+        self.group.wait_for_links()
 
     def hear(self, other: Node) -> None:
         """Apply the role, the claim and the secret that a heartbeat of ``other`` would carry."""
@@ -163,9 +175,17 @@ class Shards(Group):
         return next(each for each in self.wires if each.link > MIGRATION_LINKS)
 
 
+def cluster_info(node: Node, name: str) -> int:
+    """Return a field of CLUSTER INFO, by its name without ``cluster_slot_migration_``."""
+    lines = node("CLUSTER", "INFO").decode().split()
+    return int(dict(line.split(":") for line in lines)[f"cluster_slot_migration_{name}"])
+
+
 def assert_moved(shards: Shards, names: set[bytes]) -> None:
     """Assert that the task has completed, and that only the target has the keys ``names``."""
     assert (shards.source.state, shards.target.state) == ("completed", "completed")
     assert (shards.source.stored, shards.target.stored) == (set(), names)
     assert set(shards.target("KEYS", "*")) == names
     assert shards.source("GET", key(0)).startswith(b"MOVED")
+    assert shards.target("CLIENT", "LIST", "TYPE", "master") == b""
+    assert not [each for each in shards.wires if each.link > MIGRATION_LINKS]

@@ -7,7 +7,7 @@ import pytest
 from pyredis.cluster.extensions.open_slots import OpenSlot
 from pyredis.cluster.model import messages
 from pyredis.cluster.rules import claims
-from tests.cluster.migration_group import FIRST, LAST, Shards, key
+from tests.cluster.migration_group import FIRST, LAST, Shards, assert_moved, cluster_info, key
 
 
 def test_a_source_that_has_restarted_empty_waits_for_its_guarded_replica() -> None:
@@ -135,3 +135,81 @@ def test_no_slot_stays_hidden_on_a_replica_that_hears_the_claim_late() -> None:
     shards.deaf.clear()
     shards.settle()
     assert not shards.source_replica.engine.ks.hidden_slots
+
+
+def test_the_target_tries_again_after_it_could_not_save_its_claim() -> None:
+    shards = Shards(ha_extensions="full-disk")
+    names = shards.fill()
+    shards.begin()
+    shards.target.shell.is_full = True
+    shards.release()
+    assert "Cannot write nodes.conf" in shards.target.task["last_error"]
+    shards.target.shell.is_full = False
+    shards.wait(12_000)  # The source must first give up its pause.
+    assert_moved(shards, names)
+
+
+def test_the_target_saves_its_claim_before_it_hears_from_anyone() -> None:
+    shards = Shards(appendonly="yes")
+    names = shards.fill()
+    shards.deaf.add(shards.target)
+    shards.move()
+    shards.target.kill()
+    shards.target.boot()
+    assert (shards.source.stored, shards.target.stored) == (set(), names)
+
+
+def test_the_target_announces_its_claim_and_disconnects_at_once() -> None:
+    shards = Shards()
+    shards.deaf |= {shards.source, shards.target}
+    shards.move()
+    assert shards.target.state == "completed"
+    assert (shards.target.service.cluster.must_announce, shards.wires) == (False, [])
+
+
+def fail_attempt(shards: Shards) -> None:
+    """Begin an import, and leave it waiting for its second attempt."""
+    shards.fill()
+    shards.begin()
+    shards.cut_wire(shards.main)
+    shards.release()
+    assert (shards.target.state, cluster_info(shards.target, "active_tasks")) == ("failed", 1)
+
+
+def test_a_slot_that_the_target_gets_in_another_way_cancels_the_import() -> None:
+    shards = Shards()
+    fail_attempt(shards)
+    shards.deaf |= {shards.source, shards.target}
+    service = shards.target.service
+    shards.target.batch(lambda: (claims.take_over(service.cluster, 1 << FIRST), service.finish()))
+    assert shards.target("SET", key("new"), 1) == b"OK"
+    assert shards.target("KEYS", "*") == [key("new")]
+
+
+def test_the_next_attempt_does_not_begin_beside_a_move_key_by_key() -> None:
+    shards = Shards()
+    fail_attempt(shards)
+    shards.target("CLUSTER", "SETSLOT", 9000, "MIGRATING", shards.source.id)
+    shards.wait(1000)
+    assert (shards.target.state, shards.target.stored) == ("canceled", set())
+    assert "must be STABLE" in shards.target.task["last_error"]
+
+
+def test_a_failover_of_the_source_does_not_fail_an_attempt_again() -> None:
+    shards = Shards(replicas=True)
+    fail_attempt(shards)
+    error = shards.target.task["last_error"]
+    shards.source_replica("CLUSTER", "FAILOVER", "TAKEOVER")
+    assert shards.target.task["last_error"] == error
+
+
+def test_an_import_does_not_begin_during_a_pause_although_nothing_is_left_to_trim() -> None:
+    shards = Shards()
+    node = shards.target
+    shards.deaf |= {shards.source, node}
+    node("CLIENT", "PAUSE", 5000, "WRITE")
+    node("CLUSTER", "MIGRATION", "IMPORT", 7, 7)
+    node("CLUSTER", "DELSLOTS", 7)  # This cancels the task, and leaves the slot to be trimmed.
+    shards.move()
+    node("CLUSTER", "ADDSLOTS", 7)  # This finishes all trimming.
+    assert node.state == "none"

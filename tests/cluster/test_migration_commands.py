@@ -10,11 +10,13 @@ import pytest
 from pyredis.base.interfaces.system import ManualClock
 from pyredis.cluster.migration import source, target
 from pyredis.cluster.migration.task import State
+from pyredis.cluster.model import messages
 from pyredis.cluster.server.commands import command_table
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import Config
 from pyredis.engine.engine import Engine
 from tests.cluster.migration_group import FIRST, LAST, Shards, assert_moved
+from tests.cluster.scripted import Node
 from tests.support.cluster_node import Shell
 
 
@@ -44,6 +46,7 @@ def replicated() -> Shards:
         ("IMPORT 110 110", "another ASM task is already in progress"),
         ("CANCEL ID", "wrong number of arguments for 'cluster|migration' command"),
         ("CANCEL ALL x", "wrong number of arguments for 'cluster|migration' command"),
+        ("CANCEL x y z", "wrong number of arguments for 'cluster|migration' command"),
         ("CANCEL x", "unknown argument"),
         ("OTHER x", "unknown argument"),
     ],
@@ -54,6 +57,22 @@ def test_a_refused_request_changes_nothing(shards: Shards, words: str, error: st
     assert shards.target("CLUSTER", "MIGRATION", *words.split()) == f"ERR {error}".encode()
     shards.release()
     assert_moved(shards, names)
+
+
+def test_a_slot_without_an_owner_cannot_be_imported(shards: Shards) -> None:
+    shards.deaf.add(shards.target)
+    shards.target("CLUSTER", "DELSLOTS", LAST)
+    reply = shards.target("CLUSTER", "MIGRATION", "IMPORT", FIRST, LAST)
+    assert reply == b"ERR slot has no owner: 109"
+
+
+def test_cancel_ends_only_the_task_that_it_names(shards: Shards) -> None:
+    shards.fill()
+    shards.begin()
+    cancel = "CLUSTER", "MIGRATION", "CANCEL", "ID"
+    assert (shards.target(*cancel, "other"), shards.target.state) == (0, "accumulate-buffer")
+    assert shards.target(*cancel, shards.target.task["id"]) == 1
+    assert (shards.target.state, shards.target.task["end_time"]) == ("canceled", shards.time_ms)
 
 
 def test_the_two_kinds_of_move_exclude_each_other(replicated: Shards) -> None:
@@ -75,6 +94,30 @@ def test_a_replica_that_does_not_know_trimslots_prevents_a_move(replicated: Shar
     replica.header = replicated.source_replica.service.cluster.header()  # as from Redis 7.0
     replicated.move()
     assert "cannot follow an atomic slot migration" in replicated.target.task["last_error"]
+
+
+SHARD_ID = messages.extension(messages.SHARD_ID, b"1" * 40)
+SECRET = messages.extension(messages.INTERNAL_SECRET, b"2" * 40)
+
+
+@pytest.mark.parametrize(
+    ("is_pyredis", "extensions", "is_refused"),
+    [
+        pytest.param(False, (SHARD_ID,), True, id="Redis 7.4 or Valkey"),
+        pytest.param(False, (SHARD_ID, SECRET), False, id="Redis 8"),
+        pytest.param(False, (), False, id="just joined"),
+        pytest.param(True, (SHARD_ID,), False, id="pyredis"),
+    ],
+)
+def test_a_replica_shows_by_its_heartbeats_whether_it_knows_trimslots(
+    is_pyredis: bool, extensions: tuple[messages.PingExtension, ...], is_refused: bool
+) -> None:
+    node = Node("primary_b")
+    node.replica_b.ping()
+    replica = node.server.service.cluster.nodes[node.replica_b.id]
+    replica.supports_extensions, replica.ping_extensions = True, extensions
+    replica.is_pyredis = is_pyredis
+    assert (b"cannot follow" in node("CLUSTER", "MIGRATION", "IMPORT", 0, 0)) == is_refused
 
 
 # The internal secret

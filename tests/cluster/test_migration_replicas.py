@@ -97,6 +97,12 @@ def test_a_malformed_command_of_the_primary_fails_and_deletes_nothing(words: str
     assert (replica.keys, replica.cluster.transit_slots) == (b"ab", 0)
 
 
+@pytest.mark.parametrize("words", ["SYNC {} 1 1", "RDBCHANNEL {}", "ACK wait-stream-eof 0"])
+def test_a_primary_cannot_send_the_requests_of_a_target(words: str) -> None:
+    reply = Replica().stream("CLUSTER", "SYNCSLOTS", *words.format("1" * 40).split())
+    assert reply == b"ERR syntax error"
+
+
 def test_hints_of_redis_and_the_setslot_of_valkey_are_skipped() -> None:
     replica = Replica()
     assert replica.stream("CLUSTER", "SYNCSLOTS", "CONF", "SLOT-INFO", f"{SLOT}:2:0") == b"OK"
@@ -162,6 +168,43 @@ def test_a_snapshot_replaces_the_task(field: bytes, left: bytes, was_importing: 
     replica.node.replication.hooks.on_snapshot({b"cluster-asm-task": field})
     replica.promote()
     assert replica.keys == left
+
+
+def test_a_snapshot_ends_the_trimming_of_the_data_that_it_replaces() -> None:
+    replica = Replica()
+    engine = replica.node.engine
+    engine.feed(replica.stream.session, b"TRIMSLOTS RANGES 1 %d %d\r\n" % (SLOT, SLOT))
+    replica.node.replication.hooks.on_snapshot({})  # No batch has ended, so no key is deleted yet.
+    engine.end_batch()
+    assert replica.keys == b"ab"
+
+
+def test_the_keys_of_a_snapshot_are_hidden_at_once() -> None:
+    replica = Replica()
+    replica.node.replication.hooks.on_snapshot({b"cluster-asm-task": task("import:connecting")})
+    assert replica.client("KEYS", "*") == [b"a"]
+
+
+@pytest.mark.parametrize(("is_loading", "visible"), [(False, [b"b"]), (True, [])])
+def test_a_flush_ends_the_import_unless_it_is_an_old_one_from_the_file(
+    is_loading: bool, visible: list[bytes]
+) -> None:
+    replica = Replica()
+    replica.report("import:connecting")
+    replica.node.engine.loading = is_loading
+    replica.stream("FLUSHALL")
+    replica.node.engine.loading = False
+    replica.stream("SET", "b", 1)
+    assert replica.client("KEYS", "*") == visible
+
+
+def test_slots_that_the_primary_has_trimmed_are_not_its_own_after_a_restart() -> None:
+    replica, restarted = Replica(), make_node()[0].service.cluster
+    replica.node.flush()
+    replica.stream("TRIMSLOTS", "RANGES", 1, 7, 7)
+    replica.node.flush()
+    configuration.read(restarted, replica.node.service.shell.text)  # type: ignore[attr-defined]
+    assert restarted.myself.shard.slots == ALL & ~(1 << SLOT | 1 << 7)
 
 
 def test_an_unfinished_import_is_remembered_across_a_restart() -> None:

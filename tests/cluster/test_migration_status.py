@@ -3,38 +3,23 @@
 from __future__ import annotations
 
 import re
-from itertools import count
-from typing import Any
 from unittest import mock
 
 import pytest
 
-from pyredis.base.interfaces.machine import Address, Connected, Hold, Lost, Received, Tick
+from pyredis.base.interfaces.machine import Address, Hold, Lost, Received
 from pyredis.cluster.migration import snapshot
 from pyredis.cluster.migration.incoming import Incoming
-from pyredis.cluster.migration.target import Target
-from tests.cluster.rig import SLOT_0, Rig
-from tests.cluster.scripted import Node
-from tests.support import EngineClient
-
-TASK_ID = "1" * 40
-MAIN, SNAPSHOT = 1, 2  # the target's links
-HANDSHAKE = (
-    Tick(),
-    Connected(MAIN, Address("", "")),
-    Received(MAIN, b"+OK\r\n+OK\r\n+RDBCHANNELSYNCSLOTS\r\n"),
-    Connected(SNAPSHOT, Address("", "")),
-    Received(SNAPSHOT, b"+OK\r\n"),
-    Received(SNAPSHOT, b"+SLOTSSNAPSHOT\r\n"),
+from tests.cluster.migration_peers import (
+    HANDSHAKE,
+    MAIN,
+    read_all,
+    request_snapshot,
+    request_sync,
+    status,
+    target_after,
 )
-
-
-def target_after(steps: int, **settings: Any) -> Target:
-    """Return a target that has seen so many events of the handshake."""
-    task = Target(Rig("primary_b", **settings).cluster, TASK_ID, SLOT_0, count(MAIN), lambda: True)
-    for event in HANDSHAKE[:steps]:
-        task.step(0, event)
-    return task
+from tests.cluster.scripted import Node
 
 
 @pytest.mark.parametrize(
@@ -59,25 +44,9 @@ def test_the_target_stops_reading_at_the_buffer_limit() -> None:
     assert task.step(0, Received(MAIN, bytes(1))) == [Hold(MAIN)]
 
 
-def request_snapshot(node: Node) -> EngineClient:
-    """Play a target that imports slot 0. Return its snapshot channel, which is unread."""
-    main, channel = node.client.another(), node.client.another()
-    for client in (main, channel):
-        assert client("AUTH", "internal connection", node.server.internal_secret()) == b"OK"
-    assert main("CLUSTER", "SYNCSLOTS", "CONF", "NODE-ID", node.primary_b.id) == b"OK"
-    assert main("CLUSTER", "SYNCSLOTS", "SYNC", TASK_ID, 0, 0) == b"RDBCHANNELSYNCSLOTS"
-    channel.send("CLUSTER", "SYNCSLOTS", "RDBCHANNEL", TASK_ID)
-    node.wait(1)
-    return channel
-
-
-def status(node: Node) -> dict[bytes, Any]:
-    (fields,) = node("CLUSTER", "MIGRATION", "STATUS", "ALL")
-    return dict(zip(fields[::2], fields[1::2], strict=True))
-
-
 def test_the_source_reports_a_target_that_does_not_read_the_snapshot() -> None:
     node = Node("primary_a", repl_timeout=3)
+    request_sync(node)
     request_snapshot(node)
     node.wait(3000)
     assert status(node)[b"last_error"] == (
@@ -94,12 +63,11 @@ def test_the_source_reports_a_snapshot_that_ends_early(
     missing_bytes: int, state: bytes, error: bytes
 ) -> None:
     node = Node("primary_a")
+    request_sync(node)
     written = snapshot.END[: len(snapshot.END) - missing_bytes]
     with mock.patch.object(snapshot, "commands", return_value=[written]):
         channel = request_snapshot(node)
-    while channel.session.refill is not None and not channel.session.closing:
-        channel.session.out.clear()
-        channel.session.refill()
+    read_all(channel)
     assert status(node)[b"state"] == state
     assert status(node)[b"last_error"].partition(b":")[0] == error
 
@@ -119,6 +87,7 @@ def flags_of(node: Node, client_type: str) -> list[bytes]:
 
 def test_the_channels_are_replicas_on_the_source() -> None:
     node = Node("primary_a")
+    request_sync(node)
     request_snapshot(node)
     assert flags_of(node, "replica") == [b"gI", b"gI"]
 
