@@ -196,7 +196,6 @@ class Outgoing:
     def _close_pipe(self) -> None:
         if self._has_pipe:
             self._has_pipe = False
-            self._node.child.watch_stream(None)
             self._node.child.close_stream()
 
     # The stream
@@ -230,7 +229,6 @@ class Outgoing:
 
     def _stop_feed(self) -> None:
         engine = self._engine
-        if self in engine.feeds:
-            # The engine may be iterating over the old list.
-            engine.feeds = [feed for feed in engine.feeds if feed is not self]
-            engine.ks.has_feeds = bool(engine.feeds)
+        # The engine may be iterating over the old list.
+        engine.feeds = [feed for feed in engine.feeds if feed is not self]
+        engine.ks.has_feeds = bool(engine.feeds)

@@ -73,8 +73,7 @@ class Trimmer:
 
     def cancel(self) -> None:
         """Stop, because the whole dataset has been deleted or replaced."""
-        if self.slots:
-            self._restart(0, 0)
+        self._restart(0, 0)
 
     def finish(self) -> None:
         """Do all the remaining work now. O(keys)."""
@@ -100,7 +99,7 @@ class Trimmer:
             self.is_deleting = False
             self.canceled += 1
         self.due, self._announced = due, announced
-        self._work = self._trim(self.slots) if self.slots else iter(())
+        self._work = self._trim(self.slots)
         self._update_hooks()
 
     def _trim(self, slots: int) -> Iterator[None]:
