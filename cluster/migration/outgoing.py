@@ -151,8 +151,7 @@ class Outgoing:
                 flush()
                 engine.host.sleep(count * delay_s)
 
-        version = engine.config.rdb_version
-        for command in snapshot.commands(db, self._task.slots, functions, version, on_keys):
+        for command in snapshot.commands(db, self._task.slots, functions, on_keys):
             pending += command
             if len(pending) >= _WRITE_BYTES:
                 flush()

@@ -32,11 +32,12 @@ if TYPE_CHECKING:
 RESTORE_ELEMENTS_MAX: Final = 512
 SHORT_STRING_BYTES: Final = 1024
 END: Final = encode_command((b"CLUSTER", b"SYNCSLOTS", b"SNAPSHOT-EOF"))
+_RDB_VERSION: Final = 11  # Earlier versions omit when a consumer has last read from its stream.
 _SENT_AS_COMMANDS: Final = frozenset((b"string", b"hash", b"list", b"set", b"zset"))
 
 
 def commands(
-    db: Database, slots: int, functions: bytes, rdb_version: int, on_keys: Callable[[int], None]
+    db: Database, slots: int, functions: bytes, on_keys: Callable[[int], None]
 ) -> Iterator[bytes]:
     """Yield the snapshot of ``slots`` in RESP. The data must not change meanwhile. O(keys).
 
@@ -47,12 +48,12 @@ def commands(
     yield encode_command((b"FUNCTION", b"RESTORE", functions, b"REPLACE"))
     yield encode_command((b"SELECT", b"0"))
     for page in keys.pages(db, slots, ITEMS_MAX):
-        yield from _page_commands(db, page, rdb_version)
+        yield from _page_commands(db, page)
         on_keys(len(page))
     yield END
 
 
-def _page_commands(db: Database, names: list[bytes], rdb_version: int) -> Iterator[bytes]:
+def _page_commands(db: Database, names: list[bytes]) -> Iterator[bytes]:
     """Yield the commands for some keys of one slot."""
     pairs: list[bytes] = []  # the arguments of MSET
     for key in names:
@@ -62,7 +63,7 @@ def _page_commands(db: Database, names: list[bytes], rdb_version: int) -> Iterat
         elif type(value) is bytes and len(value) <= SHORT_STRING_BYTES:
             pairs += key, value
         elif _is_restored(value):
-            payload = dump(value, rdb_version, compresses=False, key=key)
+            payload = dump(value, _RDB_VERSION, compresses=False, key=key)
             yield encode_command((b"RESTORE", key, b"0", payload))
         else:
             yield from type_of(value).commands(key, value)
