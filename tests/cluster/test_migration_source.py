@@ -149,7 +149,7 @@ def test_a_snapshot_that_advances_does_not_time_out(node: Node) -> None:
     channel = request_snapshot(node)
     while read(channel):
         node.wait(2999)
-    assert state(node) == "send-stream"
+    assert (state(node), channel.session.closing) == ("send-stream", "reply")
 
 
 def test_a_thread_writes_the_keys_as_they_were_at_its_start_and_in_pieces(node: Node) -> None:
@@ -313,6 +313,24 @@ def test_stream_eof_is_sent_once_when_the_target_has_the_last_write(node: Node) 
     acknowledge(main, size)
     acknowledge(main, size)
     assert main.take() == STREAM_EOF
+
+
+@pytest.mark.parametrize("earlier_ack", [(0, "streaming-buffer"), (-1, "wait-stream-eof")])
+def test_an_earlier_ack_does_not_hide_that_redis_has_counted_bytes_twice(
+    node: Node, earlier_ack: tuple[int, str]
+) -> None:
+    node("CONFIG", "SET", "cluster-slot-migration-handoff-max-lag-bytes", 2000)
+    main, _ = request_sync(node), request_snapshot(node)
+    node("SET", KEY, bytes(1000))
+    first_bytes, excess = len(main.take()), 500
+    node("DEL", KEY)
+    second_bytes = len(main.take())
+    acknowledge(main, *earlier_ack)
+    acknowledge(main, excess)
+    acknowledge(main, excess + first_bytes)
+    assert state(node) == "handoff"
+    acknowledge(main, excess + first_bytes + second_bytes)
+    assert state(node) == "stream-eof"
 
 
 @pytest.mark.parametrize("event", [Tick(), Lost(1)])
