@@ -21,7 +21,7 @@ from pyredis.base.system.interpreter import python_command
 from pyredis.cluster.model.slots import parse
 from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, Target
-from pyredis.tools import cli
+from pyredis.tools import cli, login
 from pyredis.tools.cluster.views import query_view
 
 Run = Callable[[str], tuple[int, bytes]]
@@ -61,6 +61,22 @@ def test_lines_of_input_mean_what_they_do_to_redis_cli(
             monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin)))
             options = f"-p {server.target.port}"
             assert ours(options) == theirs(options, stdin), line
+
+
+@pytest.mark.slow
+def test_connect_does_not_reveal_the_password_of_a_local_group(
+    ours: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with local.LocalServer("--requirepass", "secret") as member, local.LocalServer() as other:
+        node = member.target._replace(password="secret")
+        group = {"kind": "", "targets": {}, "addresses": {}}
+        monkeypatch.setattr(
+            login, "_member_at", lambda target: (node, group) if target.port == node.port else None
+        )
+        stdin = f"PING\nconnect 127.0.0.1 {other.target.port}\nPING\n".encode()
+        monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(stdin)))
+        assert ours(f"-p {node.port}") == (0, b"PONG\nPONG\n")
+        assert "cmdstat_auth" not in other.info("commandstats")
 
 
 @pytest.mark.usefixtures("reference_server")

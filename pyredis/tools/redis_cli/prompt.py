@@ -20,6 +20,7 @@ from prompt_toolkit.layout.processors import AfterInput
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.quoting import split_args
 from pyredis.protocol.specs.synopsis import plain
+from pyredis.tools.console import ToolError
 from pyredis.tools.redis_cli.session import Session, is_quit
 
 if TYPE_CHECKING:
@@ -62,7 +63,7 @@ def interact(session: Session) -> int:
             session.connect(is_interactive=True)
             if session.database == database:  # else the line was meant for another database
                 session.run_line(os.fsencode(line))
-        except ClientError as error:
+        except (ClientError, ToolError) as error:
             print(error, file=sys.stderr)
         except KeyboardInterrupt:
             print()  # the end of a stream, or of a long wait

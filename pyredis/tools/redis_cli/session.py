@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from pyredis.protocol.client.blocking import Client, ClientError, Target
 from pyredis.protocol.client.replies import Failure, Push, Reply, Status
 from pyredis.protocol.quoting import split_args
+from pyredis.tools.login import target_at
 from pyredis.tools.redis_cli.reply_format import pretty, raw
 
 _STREAMS: Final = frozenset((b"subscribe", b"psubscribe", b"ssubscribe", b"monitor"))
@@ -44,6 +45,7 @@ class Session:
     ) -> None:
         """``hosts`` has the host to use instead, for some ``host:port`` of redirections."""
         self.target = target
+        self._options = options
         self._hosts = hosts or {}
         self._show: Callable[[Reply], bytes] = options.show
         self._connect_s = options.connect_s or None
@@ -106,7 +108,7 @@ class Session:
         """Split a line of input into arguments, and run it as a command. Raises ClientError.
 
         As in redis-cli, a number before the command repeats it, and ``connect HOST PORT`` selects
-        the server for the following lines.
+        the server for the following lines. That raises ToolError if the address is invalid.
         """
         try:
             words = split_args(line)
@@ -114,9 +116,9 @@ class Session:
             print("Invalid argument(s)", flush=True)
             return
         match words:
-            case [name, host, port] if name.lower() == b"connect" and port.isdigit():
-                address = os.fsdecode(host)
-                self._move_to(self.target._replace(host=address, port=int(port), unix_path=""))
+            case [name, host, port] if name.lower() == b"connect":
+                # The login is chosen anew, so that a local group's password stays in that group.
+                self._move_to(target_at(self._options, os.fsdecode(b"%b:%b" % (host, port))))
             case [count, *command] if command and _COUNT.fullmatch(count):
                 if int(count) <= 0:
                     print("Invalid redis-cli repeat command option value.", flush=True)
