@@ -50,6 +50,12 @@ def test_the_advice_selects_each_group(
 
 
 @pytest.mark.usefixtures("groups")
+def test_the_advice_names_a_host_other_than_the_default_one() -> None:
+    """``pyredis doctor --port 27000`` would connect to 127.0.0.1."""
+    assert control.options_for(Path("at-a-sentinel")) == "--port 27000 --host 10.0.0.4"
+
+
+@pytest.mark.usefixtures("groups")
 @pytest.mark.parametrize(
     ("line", "name"),
     [

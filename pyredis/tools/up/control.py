@@ -207,7 +207,8 @@ def options_for(home: Path) -> str:
     first_nodes = {each: nodes[0] for each, nodes in _nodes_by_home().items()}
     if (own := first_nodes.pop(home, None)) is None:
         raise StoppedError
-    if any(other.port == own.port for other in first_nodes.values()):
+    # The other tools take a port without a host for one at 127.0.0.1.
+    if own.host != "127.0.0.1" or any(other.port == own.port for other in first_nodes.values()):
         return f"--port {own.port} --host {own.host}"
     return f"--port {own.port}"
 
