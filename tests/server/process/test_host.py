@@ -119,6 +119,7 @@ def test_a_peer_has_one_step_of_time_for_each_64_kb_and_each_line() -> None:
     assert sock.settimeout.mock_calls == [call(2), call(1)]
 
 
+@pytest.mark.unix("Wine sends the reset, but reports a received one as the end of the stream")
 def test_a_connection_ends_with_a_reset_so_that_its_port_is_free_at_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         line = new_host().dial(*listener.getsockname(), 10_000)
