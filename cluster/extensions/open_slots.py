@@ -149,7 +149,8 @@ class OpenSlots(Extension):
         if not self._lost or primary.header is None or primary.header.slots & self._lost:
             return
         has_noticed = (primary.last_message_ms or 0) >= self._lost_ms + DELETION_MS
-        if has_noticed and cluster.server.offset() >= primary.offset:
+        # A primary with offset 0 has restarted empty, so it has sent us no deletions.
+        if has_noticed and cluster.server.offset() >= primary.offset > 0:
             cluster.transit_slots &= ~self._lost
             self._lost = 0
             cluster.save()

@@ -176,6 +176,17 @@ def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary(
     assert rig.cluster.transit_slots == in_transit
 
 
+def test_a_replica_expects_no_deletions_from_a_primary_that_has_restarted_empty() -> None:
+    rig = Rig("replica_a1", "open-slots")
+    rig.server.written = 7
+    rig.receive(rig.primary_b, PONG, slots=SLOTS_B | SLOT_0)
+    rig.wait(2000)
+    rig.primary_a.offset = 0
+    rig.receive(rig.primary_a, PONG)
+    rig.extension(OpenSlots).advance()
+    assert rig.cluster.transit_slots == SLOT_0
+
+
 def test_keys_are_kept_only_for_the_migration_target_that_has_claimed_their_slot() -> None:
     rig = Rig("primary_a", "keep-keys")
     rig.cluster.migrating = {0: rig.primary_b, 1: rig.primary_c, 2: rig.primary_b, 3: rig.primary_b}
