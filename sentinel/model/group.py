@@ -63,6 +63,9 @@ class Group:
 
         self.primary = self.new_node(now_ms, host, port)
         self.primary.report = self.primary.report._replace(is_primary=True)
+        # The first hello message goes to the replicas, right behind their first INFO. So, as in
+        # Redis, a Sentinel that its peers have discovered is ready for SENTINEL FAILOVER.
+        self.primary.hello_due_ms = now_ms + shared.periods.hello_ms
         self.replicas: dict[str, MonitoredNode] = {}  # by ``node_name``
         self.peers: dict[str, Peer] = {}  # by ID
 

@@ -242,6 +242,16 @@ def _peers(world: World) -> set[int]:
     return {number for number, each in outbox.connections.items() if each.link in links}
 
 
+@pytest.mark.parametrize("seed", range(10))
+def test_a_sentinel_that_a_peer_has_discovered_can_select_a_replica(seed: int) -> None:
+    # Redis' own test of SENTINEL FAILOVER waits only until the Sentinels know each other.
+    world = World(seed)
+    group, peer = first(world), world.sentinels[1].group
+    assert world.run(1000, until=lambda: group.my_id in peer.peers)
+    world.run(max(world.delays_ms))  # The reply to INFO can be slower than the hello message.
+    assert select(group, world.now_ms, Mode.FORCED).eligible
+
+
 def test_members_are_rediscovered_after_a_reset() -> None:
     world = ready()
     one = world.sentinels[0]
