@@ -25,14 +25,14 @@ class Rate:
     __slots__ = ("_last", "_rates", "per_second")
 
     def __init__(self) -> None:
-        self._rates: list[float] = []
+        self._rates: tuple[float, ...] = ()
         self._last = 0
         self.per_second = 0.0
 
     def sample(self, counter: int, elapsed_ms: float) -> None:
         """Record the counter's current value, ``elapsed_ms`` after the previous sample. O(1)."""
-        self._rates.append(_increase(self._last, counter) * 1000 / elapsed_ms)
-        del self._rates[:-SAMPLES]
+        rate = _increase(self._last, counter) * 1000 / elapsed_ms
+        self._rates = (*self._rates, rate)[-SAMPLES:]
         self._last = counter
         self.per_second = sum(self._rates) / len(self._rates)
 
