@@ -131,11 +131,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             before, after = count_both(Version(commit, old), Version("checkout", new), options.only)
         except MeasurementError as error:
             _give_up(str(error))
-    if report(commit, before, after, options.limit):
-        return 0
-    if not options.commit:
-        print(f"If the change is worth its cost, see {versions.BASELINE_FILE}.")
-    return 1
+    return 0 if report(commit, before, after, options.limit) else 1
 
 
 def _give_up(message: str) -> NoReturn:
