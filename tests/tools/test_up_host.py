@@ -256,3 +256,10 @@ def test_every_node_of_a_ready_cluster_lists_the_replicas(start: Start) -> None:
             assert [len(servers) for _, _, *servers in node.call("CLUSTER", "SLOTS")] == [2] * 3
             assert node.config("cluster-ping-interval") == "0"
             assert node.info("persistence")["aof_current_size"] == node.info()["aof_base_size"]
+
+
+@pytest.mark.slow
+def test_a_cluster_that_cannot_list_its_replicas_says_so(start: Start) -> None:
+    no_traffic = "--repl-ping-replica-period=600", "--rename-command", "WAIT", "SECRET"
+    group = start("cluster", *no_traffic, port=consecutive_ports(6))
+    group.wait_for("may not list its replicas in CLUSTER SLOTS yet")
