@@ -24,7 +24,7 @@ HIGH_AVAILABILITY: Final = (
     "tests/cluster/",
     "tests/lab/test_scenarios.py",
     "tests/local/",
-    "tests/pairs/",
+    "tests/feature_combinations/",
     "tests/platforms/test_end_to_end.py",
 )
 """Every test function here runs for every change, however slow it is."""

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import pytest
 
-from tests.pairs.deployments import Cluster, Deployment, SentinelGroup, Settings
+from tests.feature_combinations.deployments import Cluster, Deployment, SentinelGroup, Settings
 
 SETTINGS: Final = {"TLS", "password", "ACL", "host names", "AOF", "maxmemory", "large values"}
 PROFILES: Final = (

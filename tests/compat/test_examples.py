@@ -1,15 +1,16 @@
-"""The sections of the page "Running it today" do what they say."""
+"""The sections of ``examples/README.md`` do what they say."""
 
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 import pytest
 
-from compat import today
+from compat import examples
 from compat.environments import python_environment
 
-SECTIONS = today.sections()
+SECTIONS = examples.sections()
 CASES = [
     pytest.param(each, id=each.title, marks=pytest.mark.needs(*each.programs - {"pytest"}))
     for each in SECTIONS
@@ -18,18 +19,18 @@ CASES = [
 
 @pytest.mark.slow
 @pytest.mark.parametrize("section", CASES)
-def test_a_section_does_what_it_says(section: today.Section) -> None:
+def test_a_section_does_what_it_says(section: examples.Section) -> None:
     path = os.environ["PATH"]
     if "pytest" in section.programs:
         python = python_environment("pytest-redis", ["pytest", "pytest-redis"])
         path = f"{python.parent}{os.pathsep}{path}"
-    today.run(section, path)
+    examples.run(section, path)
 
 
 def test_every_file_is_used() -> None:
     shown = "\n".join(line for section in SECTIONS for line in section.lines)
-    for path in filter(today.Path.is_file, today.EXAMPLES.rglob("*")):
-        if path.is_relative_to(today.EXAMPLES / "shop"):
+    for path in filter(Path.is_file, examples.EXAMPLES.rglob("*")):
+        if path.is_relative_to(examples.EXAMPLES / "shop"):
             continue  # it has a README of its own, and tests/test_shop.py runs it
         includes = "".join(each.read_text() for each in path.parent.glob("*.conf"))
         assert path.name in shown or path.name in includes or path.name == "README.md", path

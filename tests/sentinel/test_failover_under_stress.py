@@ -1,4 +1,4 @@
-"""Elections: several groups at once, waiting for a leader, hostile epochs, and TILT."""
+"""Failovers under stress: many groups at once, slow links, hostile epochs, TILT and full disks."""
 
 from __future__ import annotations
 
