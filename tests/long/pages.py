@@ -108,7 +108,7 @@ class Repetition(NamedTuple):
 REPETITIONS = {
     ("costs-large", "da73664a"): Repetition(
         Attempt.CHECK_CHANGED,
-        "A ZDIFF that named one key 79,045 times took 300 ms; pyredis was repaired. In the next "
+        "A ZDIFF that named two sets over and over took 300 ms; pyredis was repaired. In the next "
         "run, a node could not start because its bus port was in use. The harness now chooses a "
         "port whose bus port is free.",
     ),
