@@ -12,7 +12,8 @@ import redis
 from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, Server
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
-from pyredis.protocol.client.info import parse_info, parse_pairs
+from pyredis.protocol.client.info import parse_info
+from pyredis.tools.service import ask_primary
 
 _FAILOVER_TIMEOUT_MS = 10_000
 
@@ -44,7 +45,9 @@ class SentinelDeployment(Deployment):
         for sentinel in self.monitors:
             with contextlib.suppress(ClientError):
                 if sentinel.can_answer:
-                    named.append(_configuration(sentinel))
+                    with sentinel.connect(5) as client:
+                        epoch, (host, _), _ = ask_primary(client, local.GROUP_NAME)
+                    named.append((epoch, host))
         return self._server_at(max(named, default=(0, self.servers[0].host))[1])
 
     def copies(self, tag: str) -> list[Server]:
@@ -90,11 +93,3 @@ class CoordinatedDeployment(SentinelDeployment):
     """The same group, whose operator uses an option of pyredis for planned switches."""
 
     switch_options = ("COORDINATED",)
-
-
-def _configuration(sentinel: Server) -> tuple[int, str]:
-    """Return a Sentinel's config epoch, and the host of the primary that it names to clients."""
-    state = parse_pairs(sentinel.ask("SENTINEL", "MASTER", local.GROUP_NAME))
-    # Until its failover ends, a leader lists the old primary with the new epoch there.
-    host, _ = sentinel.ask("SENTINEL", "GET-MASTER-ADDR-BY-NAME", local.GROUP_NAME)
-    return int(state["config-epoch"]), host.decode()

@@ -177,15 +177,21 @@ class Replace(Wait):
     """The primary must not start, because a replica has more data."""
 
 
+def ask_primary(sentinel: Client, group: str) -> tuple[int, tuple[str, int], dict[str, str]]:
+    """Return a Sentinel's config epoch, the primary of that epoch, and all of SENTINEL MASTER."""
+    state = parse_pairs(sentinel.call("SENTINEL", "MASTER", group))
+    # Until its failover ends, a leader lists the old primary with the new epoch there.
+    host, port = sentinel.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", group)
+    return int(state["config-epoch"]), (host.decode(), int(port)), state
+
+
 def ask_sentinels(settings: Settings) -> list[Answer]:
     """Return the answers of the Sentinels that can be reached."""
     answers = []
     for host in settings.sentinels:
         try:
             with settings.connect(host, SENTINEL_PORT) as client:
-                state = parse_pairs(client.call("SENTINEL", "MASTER", GROUP))
-                # Until its failover ends, a leader lists the old primary with the new epoch there.
-                ip, port = client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", GROUP)
+                epoch, address, state = ask_primary(client, GROUP)
                 listed = map(parse_pairs, client.call("SENTINEL", "REPLICAS", GROUP))
                 own = parse_pairs(client.call("SENTINEL", "CONFIG", "GET", "ha-data-wait"))
         except ClientError as error:
@@ -196,9 +202,8 @@ def ask_sentinels(settings: Settings) -> list[Answer]:
             is_up = replica["flags"] == "slave"
             name = _node_name(replica["ip"], replica["port"])
             replicas[name] = int(replica["slave-repl-offset"]) if is_up else None
-        primary = _node_name(ip.decode(), int(port))
+        primary = _node_name(*address)
         limit_ms = wait_limit_ms(int(own["ha-data-wait"]), int(state["down-after-milliseconds"]))
-        epoch = int(state["config-epoch"])
         down_ms = int(state.get("s-down-time", 0))
         answers.append(Answer(epoch, primary, replicas, down_ms, limit_ms, host))
     return answers

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from functools import partial
 from random import Random
 from unittest.mock import MagicMock, Mock
@@ -182,10 +183,10 @@ def test_a_promoted_replica_is_the_primary_before_the_failover_ends(old: bytes, 
             "MASTER": [b"ip", listed, b"config-epoch", b"3"],
             "GET-MASTER-ADDR-BY-NAME": [new, b"1"],
         }
-        return Mock(ask=lambda _, subcommand, group: replies[subcommand])
+        client = Mock(call=lambda _, subcommand, group: replies[subcommand])
+        return Mock(connect=lambda _: nullcontext(client))
 
     deployment = MagicMock(monitors=[sentinel(old), sentinel(new)], _server_at=str.encode)
-    deployment._answers = partial(Deployment._answers, deployment)
     assert SentinelDeployment.primary(deployment, "a") == new
 
 
