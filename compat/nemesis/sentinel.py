@@ -12,10 +12,11 @@ import redis
 from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, Server
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
-from pyredis.protocol.client.info import parse_info
+from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.tools.service import ask_primary
 
 _FAILOVER_TIMEOUT_MS = 10_000
+_BEFORE_SELECTION = ("wait_start", "select_slave")
 
 
 class SentinelDeployment(Deployment):
@@ -71,6 +72,19 @@ class SentinelDeployment(Deployment):
             if states[host]["master_link_status"] != "up":
                 return f"{host} is not connected to its primary"
         return ""
+
+    def may_erase(self, server: Server) -> bool:
+        """A replica that a failover is promoting, or is about to choose, counts as a primary."""
+        # The questions follow the order of a failover's states, so none can slip between them.
+        for reply in self._answers(self.monitors, "SENTINEL", "MASTER", local.GROUP_NAME):
+            group = parse_pairs(reply)
+            if group.get("failover-state") in _BEFORE_SELECTION and group["ip"] != server.host:
+                return False
+        for reply in self._answers(self.monitors, "SENTINEL", "REPLICAS", local.GROUP_NAME):
+            for replica in map(parse_pairs, reply):
+                if replica["ip"] == server.host and "promoted" in replica["flags"]:
+                    return False
+        return super().may_erase(server)
 
     def connect(self) -> redis.Redis:
         addresses = [each.address for each in self.monitors]

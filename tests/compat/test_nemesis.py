@@ -190,6 +190,35 @@ def test_a_promoted_replica_is_the_primary_before_the_failover_ends(old: bytes, 
     assert SentinelDeployment.primary(deployment, "a") == new
 
 
+@pytest.mark.parametrize(
+    ("state", "promoted", "erasable"),
+    [
+        ("", "", "bc"),
+        ("wait_start", "", ""),
+        ("select_slave", "", ""),
+        ("send_slaveof_noone", "b", "c"),
+        ("wait_promotion", "b", "c"),
+        ("reconf_slaves", "b", "ac"),
+    ],
+)
+def test_no_server_is_erased_that_a_failover_may_still_promote(
+    state: str, promoted: str, erasable: str
+) -> None:
+    def sentinel(state: str, promoted: str) -> Mock:
+        flags = {host: "slave,promoted" if host == promoted else "slave" for host in "bc"}
+        replies = {
+            "MASTER": [b"ip", b"a", *([b"failover-state", state.encode()] if state else [])],
+            "REPLICAS": [f"ip {host} flags {flags[host]}".encode().split() for host in flags],
+        }
+        return Mock(ask=lambda _, subcommand, group: replies[subcommand])
+
+    servers = {host: Mock(host=host) for host in "abc"}
+    deployment = SentinelDeployment.__new__(SentinelDeployment)
+    deployment.group = Mock(sentinels=[sentinel("", ""), sentinel(state, promoted)])
+    deployment.primary = Mock(return_value=servers["b" if state == "reconf_slaves" else "a"])
+    assert "".join(host for host in servers if deployment.may_erase(servers[host])) == erasable
+
+
 WITHOUT_SLOTS = "master - 0 0 1 connected"
 REPLICA = f"slave {'b' * 40} 0 0 2 connected"
 
