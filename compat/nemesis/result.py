@@ -25,6 +25,7 @@ class Period(NamedTuple):
     targets: str
     start_s: float
     end_s: float
+    disorder: str = ""  # why the wait for an erased server has timed out
 
 
 class Tally(NamedTuple):
@@ -135,6 +136,8 @@ def judge(
 
     result = Result(sum(write.is_acknowledged for write in writes))
     for period in periods:
+        if period.disorder and not result.disorder:
+            result.disorder = f"after {' + '.join(period.faults)}, {period.disorder}"
         own = [write.outcome for write in lost if period_of(write.time_s) is period]
         no_service_s = sum(gap_s for at_s, gap_s in gaps if period_of(at_s) is period)
         tally = Tally(len(own), own.count("confirmed"), round(no_service_s, 1))

@@ -139,7 +139,7 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     for key in set(keys) - set(final):
         final[key] = [each.number for each in writes if each.key == key and each.is_acknowledged]
     result = judge(writes, final, periods, lost_keys, deployment.handoffs)
-    result.disorder = disorder
+    result.disorder = result.disorder or disorder
     result.defects += defects
     result.half_moved = sorted(deployment.half_moved)
     if deployment.is_linearizable:
@@ -179,12 +179,13 @@ def _inflict(deployment: Deployment, plan: Plan, episode: Episode) -> Period:
         time.sleep(episode.hold_s)
     # The rest begins when all processes answer, so that a slow start adds no overlap of its own.
     eventually(lambda: "" if all(each.ask("PING") for each in deployment.members) else "?", 30)
+    disorder = ""
     is_plain_sentinel = plan.kind == "sentinel" and plan.extensions == "none"
     if is_plain_sentinel and any(name.startswith("erase-") for name in episode.faults):
         # Redis' Sentinel promotes an empty server if no other answers, and then all data is lost.
-        eventually(deployment.disorder, _CONVERGENCE_S)
+        disorder = eventually(deployment.disorder, _CONVERGENCE_S)
     time.sleep(episode.rest_s)
-    return Period(episode.faults, " + ".join(targets), start_s, time.monotonic())
+    return Period(episode.faults, " + ".join(targets), start_s, time.monotonic(), disorder)
 
 
 def _settle(deployment: Deployment) -> str:

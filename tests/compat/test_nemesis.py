@@ -176,6 +176,17 @@ def test_only_a_plain_sentinel_group_gets_time_to_refill_an_erased_server(
     assert deployment.disorder.called == waits
 
 
+def test_a_run_fails_if_an_erased_server_is_not_refilled_in_time(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("compat.nemesis.run.eventually", lambda obstacle, timeout_s: obstacle())
+    deployment = Mock(members=[], disorder=Mock(side_effect=["b follows c", ""]))
+    plan, episode = Mock(kind="sentinel", extensions="none"), Episode(["erase-replica"], 0, 0, 0, 1)
+    periods = [_inflict(deployment, plan, episode) for _ in range(2)]
+    failures = judge([], {}, periods, {}, []).failures()
+    assert failures == ["not converged: after erase-replica, b follows c"]
+
+
 @pytest.mark.parametrize(("old", "new"), [(b"10.0.0.1", b"10.0.0.2"), (b"10.0.0.2", b"10.0.0.1")])
 def test_a_promoted_replica_is_the_primary_before_the_failover_ends(old: bytes, new: bytes) -> None:
     def sentinel(listed: bytes) -> Mock:
