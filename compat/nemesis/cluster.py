@@ -42,7 +42,8 @@ class ClusterDeployment(Deployment):
             folder=folder,
         )
         self._moving = threading.Lock()
-        self._uninformed: set[Server] = set()  # those that may have missed a move from their shard
+        # Each of these servers may have missed that this slot has left its shard.
+        self._uninformed: set[tuple[Server, int]] = set()
 
     # What the nodes say
 
@@ -122,13 +123,14 @@ class ClusterDeployment(Deployment):
                 while keys := client.call("CLUSTER", "GETKEYSINSLOT", slot, _KEYS_PER_MIGRATE):
                     client.call("MIGRATE", *target.address, "", 0, 3000, "KEYS", *keys)
                     time.sleep(_MIGRATE_PAUSE_S)
-                for server in (target, source):
-                    server.ask(*setslot, "NODE", target.node.run_id)
+                try:
+                    for server in (target, source):
+                        server.ask(*setslot, "NODE", target.node.run_id)
+                finally:  # The target may have taken the slot even if its reply is lost.
+                    self._note_uninformed(source, slot)
             except ClientError:
                 self.half_moved.add(tag)
                 raise
-            finally:
-                self._note_uninformed(source, slot)
 
     @contextlib.contextmanager
     def moving_atomically(self, tag: str, target: Server, key_delay_us: int) -> Iterator[None]:
@@ -141,7 +143,8 @@ class ClusterDeployment(Deployment):
             handoff = migration.finish(self.notes)
         finally:
             list(self._answers([source], "CONFIG", "SET", "rdb-key-save-delay", 0))
-        self._note_uninformed(source, slot)
+        if migration.has_target_claimed:
+            self._note_uninformed(source, slot)
         owner = self._owner_name(tag)
         if owner == target.name:
             # No replica has replaced it, so it is enough that it has the data.
@@ -153,10 +156,18 @@ class ClusterDeployment(Deployment):
         )
 
     def _note_uninformed(self, source: Server, slot: int) -> None:
-        """At the end of a move, note the servers of the source's shard that may have missed it."""
+        """After a handoff, note the servers of the source's shard that may have missed it."""
         for server, line in self._own_lines(source).items():
-            if line is None or line.slots >> slot & 1 or _has_no_role(line):
-                self._uninformed.add(server)
+            if _may_have_missed(line, slot):
+                self._uninformed.add((server, slot))
+
+    def begin_episode(self) -> None:
+        """Forget the moves that a server has caught up with: they excuse no later lack of slots."""
+        self._uninformed = {
+            (server, slot)
+            for server, slot in self._uninformed
+            if _may_have_missed(self._own_lines(server)[server], slot)
+        }
 
     def _owner_name(self, tag: str) -> str:
         try:
@@ -180,7 +191,7 @@ class ClusterDeployment(Deployment):
         successor first, its last slot goes to the other shard, which it is not allowed to join.
         Redis 8.8 then remains a primary without slots, as pyredis does.
         """
-        for server in self._uninformed:
+        for server, _ in self._uninformed:
             lines = self._own_lines(server)
             owner = next((line for line in lines.values() if line and line.slots), None)
             if owner and (line := lines[server]) and _has_no_role(line):
@@ -235,6 +246,11 @@ def _parse(reply: bytes) -> list[Line]:
 def _has_no_role(line: Line) -> bool:
     """Return whether a node is a primary without slots."""
     return not line.slots and not line.primary_id
+
+
+def _may_have_missed(line: Line | None, slot: int) -> bool:
+    """Return whether a node is silent, still claims a slot that has moved, or has no role left."""
+    return line is None or bool(line.slots >> slot & 1) or _has_no_role(line)
 
 
 def _pick(rng: Random, servers: Sequence[Server]) -> Server:

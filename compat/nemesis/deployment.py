@@ -183,6 +183,9 @@ class Deployment(ABC):
         except ClientError:
             return False
 
+    def begin_episode(self) -> None:  # noqa: B027 - only a cluster needs it
+        """Take note of the state in which the earlier faults have left the servers."""
+
     def readmit(self) -> None:  # noqa: B027 - only a cluster needs it
         """Give a role to a server that the faults may have left without one, also in Redis."""
 

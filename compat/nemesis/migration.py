@@ -37,7 +37,7 @@ class Migration:
         self._tag = tag
         self._began_s = time.monotonic()
         self._id = target.ask("CLUSTER", "MIGRATION", "IMPORT", slot, slot).decode()
-        self._has_target_claimed = False
+        self.has_target_claimed = False
         self._has_source_agreed = False
         self._position_after_claim: _Position | None = None
         self._is_replicated = False
@@ -62,9 +62,9 @@ class Migration:
     def _look(self) -> None:
         for _, task in self._tasks():
             if task.state == "completed":
-                self._has_target_claimed = True
+                self.has_target_claimed = True
                 self._has_source_agreed |= not task.is_import
-        if self._has_target_claimed and not self._is_replicated:
+        if self.has_target_claimed and not self._is_replicated:
             self._position_after_claim = self._position_after_claim or _position(self._target)
             self._is_replicated = self._has_replica_caught_up()
 
@@ -93,13 +93,13 @@ class Migration:
         self._stop.set()
         self._observer.join()
         self._look()
-        if self._has_target_claimed:  # Without a failover, the replica only needs a moment more.
+        if self.has_target_claimed:  # Without a failover, the replica only needs a moment more.
             eventually(self._why_unreplicated, 5)
         return Handoff(
             self._tag,
             self._began_s,
-            is_late=self._has_target_claimed and not self._has_source_agreed,
-            is_unreplicated=self._has_target_claimed and not self._is_replicated,
+            is_late=self.has_target_claimed and not self._has_source_agreed,
+            is_unreplicated=self.has_target_claimed and not self._is_replicated,
         )
 
     def _why_unreplicated(self) -> str:

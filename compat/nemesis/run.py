@@ -162,6 +162,7 @@ def _writers(deployment: Deployment, keys: list[Key], seed: int) -> Iterator[Wri
 
 def _inflict(deployment: Deployment, plan: Plan, episode: Episode) -> Period:
     """Begin an episode's faults, end them, and rest."""
+    deployment.begin_episode()
     start_s, targets, roles = time.monotonic(), [], None
     with contextlib.ExitStack() as ends:
         for index, name in enumerate(episode.faults):

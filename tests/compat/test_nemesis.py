@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import threading
 from contextlib import nullcontext
 from functools import partial
 from random import Random
 from unittest.mock import MagicMock, Mock
 
 import pytest
+from redis.crc import key_slot
 
 from compat.nemesis.__main__ import UNFINISHED, count_failed, print_table
 from compat.nemesis.cluster import ClusterDeployment
-from compat.nemesis.deployment import Deployment, Handoff, Roles
+from compat.nemesis.deployment import Deployment, Handoff, Roles, Server
 from compat.nemesis.faults import FAULTS, HARMLESS, Episode, schedule
 from compat.nemesis.result import OUTSIDE, Period, Result, Tally, judge
 from compat.nemesis.run import Plan, _inflict
 from compat.nemesis.sentinel import SentinelDeployment
 from compat.nemesis.workload import Key, Write
-from pyredis.protocol.nodes import read_line
+from pyredis.protocol.client.blocking import ClientError
+from pyredis.protocol.nodes import Line, read_line
 
 KEY = Key("a", "list")
 PERIODS = (Period(["kill-primary"], "x", 0, 2), Period(["halves"], "y", 2, 4))
@@ -232,13 +235,48 @@ def test_no_server_is_erased_that_a_failover_may_still_promote(
 
 WITHOUT_SLOTS = "master - 0 0 1 connected"
 REPLICA = f"slave {'b' * 40} 0 0 2 connected"
+SLOT = key_slot(b"a")
+UNINFORMED = f"{WITHOUT_SLOTS} 0-99 {SLOT}"
+
+
+class Shard(ClusterDeployment):
+    """A former primary, whose role a test sets, and its successor."""
+
+    def __init__(self, role: str | None) -> None:
+        self.role = role  # None if it does not answer
+        self.former, self.successor = MagicMock(host="10.0.0.1"), MagicMock(host="10.0.0.2")
+        self.group = Mock(shards=[Mock(primary=self.former, replicas=[self.successor])])
+        self.group.members = self.group.servers = []
+        self.notes, self.half_moved, self.handoffs = [], set(), []
+        self._moving, self._uninformed = threading.Lock(), set()
+
+    def _lines(self) -> list[Line]:
+        lines = [f"{'b' * 40} 10.0.0.2:1@2 myself,master - 0 0 2 connected 0-99"]
+        lines += [f"{'a' * 40} 10.0.0.1:1@2 myself,{self.role}"] if self.role else []
+        return [read_line(line) for line in lines]
+
+    def primary(self, tag: str) -> Server:
+        return self.successor
+
+    def move_slot(self, *replies: object) -> None:
+        """Move the slot key by key, while the source gives these replies."""
+        self.successor.connect().__enter__().call.side_effect = replies or [b"OK", []]
+        self.move("a", self.successor, Mock(address=()))
+
+    def readmits(self, role: str = WITHOUT_SLOTS) -> bool:
+        """Return whether the former primary is readmitted if it ends the run in this role."""
+        self.role = role
+        self.successor.ask.reset_mock()
+        self.readmit()
+        assert not self.successor.ask.called
+        return self.former.ask.called
 
 
 @pytest.mark.parametrize(
     ("after_the_move", "at_the_end", "is_readmitted"),
     [
         (None, WITHOUT_SLOTS, True),
-        (f"{WITHOUT_SLOTS} 0-100", WITHOUT_SLOTS, True),
+        (UNINFORMED, WITHOUT_SLOTS, True),
         (WITHOUT_SLOTS, WITHOUT_SLOTS, True),
         (f"{WITHOUT_SLOTS} 0-99", WITHOUT_SLOTS, False),
         (REPLICA, WITHOUT_SLOTS, False),
@@ -248,22 +286,48 @@ REPLICA = f"slave {'b' * 40} 0 0 2 connected"
 def test_a_primary_without_slots_is_readmitted_only_if_it_has_missed_a_move(
     after_the_move: str | None, at_the_end: str, is_readmitted: bool
 ) -> None:
-    former, successor = Mock(host="10.0.0.1"), Mock(host="10.0.0.2")
-    deployment = Mock(_uninformed=set())
-    deployment._own_lines = partial(ClusterDeployment._own_lines, deployment)
-    deployment.group.shards = [Mock(primary=former, replicas=[successor])]
+    shard = Shard(after_the_move)
+    shard.move_slot()
+    assert shard.readmits(at_the_end) == is_readmitted
 
-    def answer(role: str | None) -> None:
-        lines = [f"{'b' * 40} 10.0.0.2:1@2 myself,master - 0 0 2 connected 0-99"]
-        lines += [f"{'a' * 40} 10.0.0.1:1@2 myself,{role}"] if role else []
-        deployment._lines.return_value = [read_line(line) for line in lines]
 
-    answer(after_the_move)
-    ClusterDeployment._note_uninformed(deployment, successor, 100)
-    answer(at_the_end)
-    ClusterDeployment.readmit(deployment)
-    assert former.ask.called == is_readmitted
-    assert not successor.ask.called
+def test_a_move_that_fails_before_the_handoff_readmits_no_node() -> None:
+    shard = Shard(None)
+    with pytest.raises(ClientError):
+        shard.move_slot(b"OK", [b"key"], ClientError("IOERR"))
+    assert not shard.readmits()
+
+
+@pytest.mark.parametrize("has_target_claimed", [False, True])
+def test_an_atomic_move_readmits_a_node_only_if_the_target_has_claimed_the_slot(
+    monkeypatch: pytest.MonkeyPatch, has_target_claimed: bool
+) -> None:
+    migration = Mock(has_target_claimed=has_target_claimed)
+    monkeypatch.setattr("compat.nemesis.cluster.Migration", lambda *_: migration)
+    shard = Shard(None)
+    with shard.moving_atomically("a", Mock(), 0):
+        pass
+    assert shard.readmits() == has_target_claimed
+
+
+@pytest.mark.parametrize(
+    ("before_the_next_episode", "is_readmitted"),
+    [
+        (None, True),
+        (UNINFORMED, True),
+        (WITHOUT_SLOTS, True),
+        (f"{WITHOUT_SLOTS} 0-99", False),
+        (REPLICA, False),
+    ],
+)
+def test_a_missed_move_excuses_a_node_only_until_it_has_caught_up(
+    before_the_next_episode: str | None, is_readmitted: bool
+) -> None:
+    shard = Shard(None)
+    shard.move_slot()
+    shard.role = before_the_next_episode
+    _inflict(shard, Mock(kind="cluster"), Episode([], 0, 0, 0, seed=1))
+    assert shard.readmits() == is_readmitted
 
 
 def test_the_harmless_faults_exist() -> None:
