@@ -219,6 +219,18 @@ def test_a_source_may_keep_its_keys_until_the_claim_is_confirmed(
 
 
 @pytest.mark.slow
+def test_a_source_must_not_wait_for_a_confirmation_for_ever(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The partition lasts longer than the time limit, which counts only from its end."""
+    text = SECOND_HAND_CLAIM.replace("3600ms heal\nend 5s", "9s heal\nend 22s")
+    text += "config *: cluster-node-timeout 1000"
+    assert run(text).succeeded
+    monkeypatch.setattr(KeepKeys, "_confirm", lambda extension, claimant: 0)
+    assert "a1 still waits for a claim to slots 0" in violation(run(text), "trimmed")
+
+
+@pytest.mark.slow
 def test_a_late_claim_does_not_excuse_a_write_during_the_pause(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

@@ -7,8 +7,9 @@
               unless it owns the slot or is importing it. Nor does it hide a slot that it owns.
 
 An interrupted move by keys may leave keys behind, so ``trimmed`` ignores the slots that an operator
-has named in CLUSTER SETSLOT. With the extension ``keep-keys``, it applies to a slot only once the
-new owner has confirmed its claim.
+has named in CLUSTER SETSLOT. The extension ``keep-keys`` holds the keys of a lost slot until the
+new owner's own claim arrives. Every heartbeat has that claim, so in a cluster without faults the
+wait must end within the bound of ``one-owner`` (``liveness.py``).
 
 It also tolerates one weakness of Redis. A replica of the source learns of a task from its primary's
 stream. If it is promoted while it knows of no running attempt, it keeps the keys of slots that have
@@ -32,8 +33,10 @@ from pyredis.cluster.migration.outcomes import (
 from pyredis.cluster.model import events, slots
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.digest import value_digest
-from pyredis.lab.cluster.checked_cluster import uses
+from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
+from pyredis.lab.cluster.liveness import bounds_ms
 from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import Decision
@@ -67,6 +70,7 @@ class MoveChecks:
         self._exports: defaultdict[str, list[_Export]] = defaultdict(list)  # by shard
         self._untold: defaultdict[str, int] = defaultdict(int)  # by shard: the exempt slots
         self._handed_off: dict[tuple[str, str], _Contents] = {}  # by task and source: the latest
+        self._waiting_since_us: dict[str, int] = {}  # by node: when it got unconfirmed slots
 
     def on_decision(self, node: SimClusterNode, decision: Decision) -> None:
         """Handle a decision at the moment when a node makes it."""
@@ -127,12 +131,26 @@ class MoveChecks:
                 continue  # A replica has the keys of its primary, and trimming waits for a pause.
             task = node.migrations.task
             used = myself.slots | (task.slots if task is not None and task.is_running else 0)
-            exempt = used | self._untold[myself.shard_id] | _unconfirmed(node)
+            unconfirmed = _unconfirmed(node) & moved
+            self._check_wait(node, unconfirmed)
+            exempt = used | self._untold[myself.shard_id] | unconfirmed
             if stale := _contents(node, slots.without(moved, exempt)):
                 key = _show(min(stale))
                 self._run.fail("trimmed", f"{node.name} keeps {key}, but does not own its slot")
             elif hidden := node.engine.ks.hidden_slots & myself.slots:
                 self._run.fail("trimmed", f"{node.name} hides its slots {slots.describe(hidden)}")
+
+    def _check_wait(self, node: SimClusterNode, unconfirmed: int) -> None:
+        """Fail if ``keep-keys`` has waited too long since the last fault or command."""
+        faults, now_us = self._run.faults, self._run.now_us
+        awaited = unconfirmed & node.cluster.table.owned  # Only an owner can end the wait.
+        if not awaited or faults.is_lossy:
+            self._waiting_since_us.pop(node.name, None)
+            return
+        since_us = max(self._waiting_since_us.setdefault(node.name, now_us), faults.changed_us())
+        if now_us - since_us > bounds_ms(node.engine.config)["one-owner"] * US_PER_MS + SLACK_US:
+            text = f"{node.name} still waits for a claim to slots {slots.describe(awaited)}"
+            self._run.fail("trimmed", text)
 
 
 def _unconfirmed(node: SimClusterNode) -> int:
