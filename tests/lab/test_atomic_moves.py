@@ -252,6 +252,29 @@ def test_a_late_claim_does_not_excuse_an_early_timeout(monkeypatch: pytest.Monke
 
 
 @pytest.mark.slow
+def test_a_late_claim_does_not_excuse_a_timeout_that_ignores_progress(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The target needs 300 ms to catch up, and its claim arrives after another 300 ms."""
+    text = """
+        cluster {a1} {b1} {c1}
+        config a1: cluster-slot-migration-write-pause-timeout 400
+        load w to slot 0 by {a1} rate 50 from 2200ms until 4300ms mix none
+        at 2500ms move 0 to b1
+        when a1 enters send-bulk-and-stream delay a1 -> b1 300ms
+        end 4500ms
+    """
+    assert causes(run(text)) == set()
+    deadline = Source.deadline
+
+    def from_the_start_of_the_pause(source: Source) -> int | None:
+        return source._paused_ms + 400 if source.state.value == "stream-eof" else deadline(source)
+
+    monkeypatch.setattr(Source, "deadline", from_the_start_of_the_pause)
+    assert "a1 deleted them" in violation(run(text))
+
+
+@pytest.mark.slow
 def test_an_overruled_claim_does_not_excuse_the_loss_of_replicated_writes(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

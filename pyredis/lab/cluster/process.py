@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
+from pyredis.cluster.migration.task import State
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
@@ -40,6 +41,7 @@ class SimClusterNode(SimDataNode):
     vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
     set_slots = 0  # the slots that an operator has ever named to it in CLUSTER SETSLOT
     starts_us: tuple[int, ...] = ()  # when each of its processes began
+    stream_ends_us: tuple[int, ...] = ()  # when it sent STREAM-EOF, as the source of a move
 
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
@@ -91,6 +93,7 @@ class ClusterProgram(DataProgram):
         """Start the server. Raises FatalConfigError, or StartError (``nodes.conf``)."""
         self._host_node = node
         self._reported: tuple[object, ...] = ()  # what ``report`` saw last
+        self._had_ended_stream = False  # likewise
         super().__init__(node)
         service = self.parts.service
         service.observers.append(node.record_decision)
@@ -149,6 +152,11 @@ class ClusterProgram(DataProgram):
         """
         super().report()
         node = self._host_node
+        task = self.parts.service.migrations.task
+        has_ended_stream = task is not None and task.state is State.STREAM_EOF
+        if has_ended_stream and not self._had_ended_stream:
+            node.stream_ends_us += (node.world.now_us,)
+        self._had_ended_stream = has_ended_stream
         cluster = self.parts.service.cluster
         state = len(node.decisions), cluster.version, cluster.current_epoch, node.vote
         if node.is_watched or state != self._reported:

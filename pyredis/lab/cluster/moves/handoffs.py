@@ -90,7 +90,10 @@ class SlotHandoffs:
         """Yield when and why a primary of the source's shard was rightly free of the pause."""
         source = handoff.source
         timeout_ms = source.engine.config.cluster_slot_migration_write_pause_timeout
-        timeout_us = handoff.begun_us + (timeout_ms - 1) * US_PER_MS  # Its clock counts in ms.
+        # The timeout counts from the last ACK that advanced, which STREAM-EOF answers at once.
+        ends_us = [each for each in source.stream_ends_us if each <= handoff.claimed_us]
+        advanced_us = max([handoff.begun_us, *ends_us])
+        timeout_us = advanced_us + (timeout_ms - 1) * US_PER_MS  # Its clock counts in ms.
         for time_us, failure in self._decisions(source, MigrationFailed):
             if failure.task_id != handoff.task_id or time_us < handoff.begun_us:
                 continue
