@@ -25,23 +25,21 @@ class Offsets:
     """The offsets of one attempt's stream. Until the excess is known, a command takes 8 bytes."""
 
     def __init__(self) -> None:
-        self._size = 0
         self._boundaries = array("q", [0])  # the offsets between two commands
         self._excess: int | None = None
 
-    def add_command(self, size: int) -> None:
-        """Note that the stream has grown by a command of ``size`` bytes."""
-        self._size += size
+    def add_boundary(self, stream_bytes: int) -> None:
+        """Note that a command ends at this size of the stream."""
         if self._excess is None:
-            self._boundaries.append(self._size)
+            self._boundaries.append(stream_bytes)
 
-    def applied_bytes(self, target_state: State, offset: int) -> int:
+    def applied_bytes(self, target_state: State, offset: int, stream_bytes: int) -> int:
         """Return how many bytes the target has applied, if its ACK has this state and offset."""
         if target_state is not State.WAIT_STREAM_EOF or offset < 0:
             return offset
         if self._excess is None:
             self._excess = offset - self._boundaries[bisect_right(self._boundaries, offset) - 1]
             del self._boundaries[:]
-        if offset == self._size:
+        if offset == stream_bytes:
             return offset  # A target that counts this command only once must also get STREAM-EOF.
         return offset - self._excess

@@ -213,12 +213,12 @@ class Outgoing:
             if keys and contains(task.slots, slot_of(keys[0])):  # All are in the same slot.
                 command = encode_command(argv)
                 task.stream_bytes += len(command)
-                self._offsets.add_command(len(command))
+                self._offsets.add_boundary(task.stream_bytes)
                 self._engine.push(self.main, command)
 
     def on_ack(self, target_state: State, offset: int) -> None:
         """Pass an ACK of the target on to the task."""
-        applied_bytes = self._offsets.applied_bytes(target_state, offset)
+        applied_bytes = self._offsets.applied_bytes(target_state, offset, self._task.stream_bytes)
         self._perform(self._task.on_ack(self._engine.monotonic_ms, target_state, applied_bytes))
 
     def end_stream(self) -> None:

@@ -18,6 +18,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.server import keys
+from pyredis.data.codec import codes
 from pyredis.data.datatypes.base import ITEMS_MAX
 from pyredis.data.datatypes.module_type import ModuleType
 from pyredis.data.datatypes.registry import type_of
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
 RESTORE_ELEMENTS_MAX: Final = 512
 SHORT_STRING_BYTES: Final = 1024
 END: Final = encode_command((b"CLUSTER", b"SYNCSLOTS", b"SNAPSHOT-EOF"))
-_RDB_VERSION: Final = 11  # Earlier versions omit when a consumer has last read from its stream.
 _SENT_AS_COMMANDS: Final = frozenset((b"string", b"hash", b"list", b"set", b"zset"))
 
 
@@ -63,7 +63,8 @@ def _page_commands(db: Database, names: list[bytes]) -> Iterator[bytes]:
         elif type(value) is bytes and len(value) <= SHORT_STRING_BYTES:
             pairs += key, value
         elif _is_restored(value):
-            payload = dump(value, _RDB_VERSION, compresses=False, key=key)
+            # Earlier versions omit when a consumer has last read from its stream.
+            payload = dump(value, codes.VERSION_SET_LISTPACK, compresses=False, key=key)
             yield encode_command((b"RESTORE", key, b"0", payload))
         else:
             yield from type_of(value).commands(key, value)
