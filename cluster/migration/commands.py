@@ -22,6 +22,7 @@ from pyredis.cluster.migration.task import State, ranges_text
 from pyredis.cluster.model import slots
 from pyredis.cluster.server import admin, keys
 from pyredis.commands.args import integer, syntax_error
+from pyredis.engine.gates import POSTPONED
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.migration.task import Task
     from pyredis.cluster.server.service import ClusterContext
     from pyredis.engine.engine import Engine
-    from pyredis.engine.sessions.session import Session
+    from pyredis.engine.sessions.session import Block, Session
     from pyredis.protocol.specs.registry import Entry
 
 _ARITY: Final = "ERR wrong number of arguments for 'cluster|migration' command"
@@ -148,11 +149,13 @@ def login(engine: Engine, session: Session, secret: bytes, expected: bytes) -> N
     engine.refresh(session)
 
 
-def _only_syncslots(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Reply:
+def _only_syncslots(
+    engine: Engine, session: Session, entry: Entry, argv: list[bytes]
+) -> Error | Block | None:
     if entry.spec.name != _SYNCSLOTS:
         return Error("NOPERM an internal connection can run only CLUSTER SYNCSLOTS")
     if engine.busy_error is not None and session.replica is not None:
-        return NO_REPLY  # No handoff can begin inside a script. The target repeats its ACK.
+        return POSTPONED  # No handoff can begin inside a script, and ``offsets.py`` needs this ACK.
     return None
 
 

@@ -219,7 +219,9 @@ class Outgoing:
     def on_ack(self, target_state: State, offset: int) -> None:
         """Pass an ACK of the target on to the task."""
         applied_bytes = self._offsets.applied_bytes(target_state, offset, self._task.stream_bytes)
-        self._perform(self._task.on_ack(self._engine.monotonic_ms, target_state, applied_bytes))
+        # After a slow script, the time of the batch is so old that a pause could end at once.
+        now_ms = self._engine.clock_ns() // 1_000_000
+        self._perform(self._task.on_ack(now_ms, target_state, applied_bytes))
 
     def end_stream(self) -> None:
         """Stop the stream, and send STREAM-EOF."""

@@ -380,12 +380,14 @@ def test_only_an_ack_on_the_main_channel_begins_the_handoff(node: Node) -> None:
     assert (state(node), other.replies()) == ("failed", [])
 
 
-def test_an_ack_during_a_slow_script_is_ignored(node: Node) -> None:
+def test_an_ack_during_a_slow_script_waits_for_its_end(node: Node) -> None:
     other = log_in(node)
     main, _ = request_sync(node), request_snapshot(node)
     node.server.engine.begin_busy(Error("BUSY"))
     acknowledge(main)
     assert other("CLUSTER", "SYNCSLOTS", "SYNC", OTHER_ID, 1, 1) == b"BUSY"
+    assert not node.server.engine.pause.active
     node.server.engine.end_busy()
-    assert state(node) == "send-bulk-and-stream"
+    node.server.engine.end_batch()
+    assert state(node) == "stream-eof"
     assert not main.session.closing

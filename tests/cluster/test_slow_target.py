@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from pyredis.cluster.migration.target import ACK_BYTES
-from pyredis.protocol.resp import encode_command
+from pyredis.protocol.resp import Error, encode_command
 from tests.cluster.migration_group import Shards, assert_moved, key
 from tests.support.group import Client
 
@@ -143,6 +143,38 @@ def test_a_buffer_that_ends_inside_a_command_does_not_end_the_stream_early(
         assert shards.source.state == "handoff"
     acknowledge(shards, size + excess)
     assert shards.source.state == "stream-eof"
+
+
+def test_an_ack_during_a_slow_script_still_reveals_what_redis_counts_twice(shards: Shards) -> None:
+    shards.main.room = 0
+    shards.main.held = True
+    shards.source("SET", key(0), "x" * 1000)
+    shards.source.client.pipeline(*[f"INCR {COUNTER.decode()}"] * 100)
+    size = int(shards.source.info("memory")["mem_cluster_slot_migration_output_buffer"])
+    shards.release()
+    excess = 900
+    shards.source.engine.begin_busy(Error("BUSY"))
+    acknowledge(shards, excess)
+    shards.source.batch(shards.source.engine.end_busy)
+    for missing in (50, 1):
+        acknowledge(shards, size + excess - missing * INCREMENT_BYTES)
+        assert shards.source.state == "handoff"
+    acknowledge(shards, size + excess)
+    assert shards.source.state == "stream-eof"
+
+
+def test_a_slow_script_before_the_handoff_does_not_use_up_the_pause(shards: Shards) -> None:
+    shards.main.room = 0
+    shards.main.held = True
+    shards.release()
+    source = shards.source
+    source.engine.begin_busy(Error("BUSY"))
+    acknowledge(shards, 0)
+    source.clock.advance(TIMEOUT_MS)
+    source.engine.end_busy()
+    source.engine.end_batch()
+    source.batch()
+    assert source.state == "stream-eof"
 
 
 def test_the_target_reports_progress_when_slow_writes_follow_quick_ones(

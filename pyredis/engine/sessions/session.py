@@ -235,7 +235,7 @@ class Session:
         self.shard_channels: dict[bytes, None] = {}
         self.names_bytes = 0  # memory used by subscriptions, watched keys and tracked prefixes
         self.blocked: Blocked | None = None
-        self.postponed = False  # its next command waits for a pause or a measurement to end
+        self.postponed = False  # its next command waits for a pause, measurement or script to end
         self.last_command: Entry | None = None
         self.wanted_bytes = 0  # bytes still missing from the argument being read
         self.query_peak_bytes = 0
