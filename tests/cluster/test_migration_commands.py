@@ -19,17 +19,6 @@ from tests.cluster.migration_group import FIRST, LAST, Shards, assert_moved
 from tests.cluster.scripted import Node
 from tests.support.cluster_node import Shell
 
-
-@pytest.fixture
-def shards() -> Shards:
-    return Shards()
-
-
-@pytest.fixture
-def replicated() -> Shards:
-    return Shards(replicas=True)
-
-
 # Refused requests
 
 

@@ -9,17 +9,6 @@ import pytest
 from tests.cluster.migration_group import FIRST, LAST, STAYS, Node, Shards, cluster_info, key
 from tests.support.cluster_node import record_stream
 
-
-@pytest.fixture
-def shards() -> Shards:
-    return Shards()
-
-
-@pytest.fixture
-def replicated() -> Shards:
-    return Shards(replicas=True)
-
-
 # Deleting
 
 

@@ -1,0 +1,17 @@
+"""The fixtures that the tests of atomic slot migration share."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.cluster.migration_group import Shards
+
+
+@pytest.fixture
+def shards() -> Shards:
+    return Shards()
+
+
+@pytest.fixture
+def replicated() -> Shards:
+    return Shards(replicas=True)
