@@ -14,7 +14,7 @@ from pyredis.cluster.rules.redirects import stable_slots
 from pyredis.protocol.client.info import parse_info
 from tests.cluster.commands import run
 from tests.cluster.world import CRON_MS, NODE_TIMEOUT_MS, World
-from tests.support import RedisProcess, free_port
+from tests.support import RedisProcess
 
 ID = "a" * 40
 ALONE = [
@@ -90,7 +90,7 @@ ALONE = [
 
 @pytest.fixture(scope="module")
 def real(redis_server: str) -> Iterator[RedisProcess]:
-    server = RedisProcess("--cluster-enabled", "yes", "--cluster-port", str(free_port()))
+    server = RedisProcess("--cluster-enabled", "yes")
     yield server
     server.close()
 

@@ -94,7 +94,7 @@ def texts_of(program: local.Program, mode: str, folders: pytest.TempPathFactory)
     config.touch()
     options = {
         "standalone": [],
-        "cluster": ["--cluster-enabled", "yes", "--cluster-port", str(local.free_port())],
+        "cluster": ["--cluster-enabled", "yes"],
         "sentinel": ["--sentinel"],
     }
     with closing(ServerProcess(program, str(config), *options[mode])) as process:

@@ -195,7 +195,7 @@ def test_a_probed_node_imports_only_its_own_kind(hub: Hub, tmp_path: Path, kind:
     node.command += {
         "data": [],
         "sentinel": ["--sentinel"],
-        "cluster": ["--cluster-enabled", "yes", "--cluster-port", str(local.free_port())],
+        "cluster": ["--cluster-enabled", "yes"],
         "raft": ["--raft-nodes", f"{node.host}:{node.port}"],
     }[kind]
     with node:
