@@ -5,8 +5,8 @@ down, it sets a deadline. The promotion or the deadline, whichever comes first, 
 and makes the check. ``liveness.py`` derives the limit.
 
 Only chance keeps two Sentinels from becoming candidates together, and a split vote costs twice
-``failover-timeout``. So the limit does not apply if several elections began and the group has no
-leader. The elections of other groups count, because they use the same epochs.
+``failover-timeout``. So the limit does not apply if several elections began and the group's first
+had no winner. The elections of other groups count, because they use the same epochs.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from pyredis.lab.sentinel.group_view import (
     GroupViews,
 )
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
-from pyredis.sentinel.model.events import Elected, ElectionStarted
+from pyredis.sentinel.model.events import Elected, ElectionLost, ElectionStarted
 from pyredis.sentinel.rules.election import next_attempt_ms
 
 if TYPE_CHECKING:
@@ -106,15 +106,17 @@ class FailoverTimeCheck:
         )
 
     def _is_vote_split(self, record: GroupRecord, since_us: int) -> bool:
-        """Return whether several elections have begun, and none has given the group a leader."""
-        events = [
-            event
-            for sentinel in self._views.sentinels
-            for time_us, event in sentinel.decisions
-            if time_us >= since_us
-        ]
-        has_leader = any(isinstance(each, Elected) and each.group == record.name for each in events)
-        return not has_leader and sum(isinstance(each, ElectionStarted) for each in events) > 1
+        """Return whether several elections have begun, and the group's first has had no winner."""
+        decisions = [each for sentinel in self._views.sentinels for each in sentinel.decisions]
+        decisions.sort(key=lambda decision: decision[0])
+        events = [event for time_us, event in decisions if time_us >= since_us]
+        results = (
+            each
+            for each in events
+            if isinstance(each, (Elected, ElectionLost)) and each.group == record.name
+        )
+        has_winner = isinstance(next(results, None), Elected)
+        return not has_winner and sum(isinstance(each, ElectionStarted) for each in events) > 1
 
     def _last_fault_us(self, servers: Sequence[SimNode], detection_us: int) -> int:
         """Return the last time at which a fault affected these hosts.
