@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import chain, repeat
 
 import pytest
 
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.simulator import Runner
 from pyredis.lab.story.recorder import record
 from pyredis.sentinel.extensions.best_copy import BestCopy
 from pyredis.sentinel.model.attachment import Delay
-from pyredis.sentinel.model.events import SdownReason
+from pyredis.sentinel.model.events import ElectionLost, SdownReason
 from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
 from tests.soak.harm import Result, Verdict, Write
@@ -40,6 +42,15 @@ BOTH_CRASH = "at 3s kill {a,b}\nat 3s erase b\nat 3s start b\n"
 
 def test_an_ordinary_failover_is_harmless() -> None:
     assert harm.judge(pair("at 3s kill a"), seed=1) == (Verdict.HARMLESS, "")
+
+
+def test_a_split_vote_may_delay_a_promotion_beyond_the_failover_time() -> None:
+    seed = 247461516  # The limit falls between the second election and its promotion.
+    with Runner().simulation(harm.draw("sentinels", seed), seed) as simulation:
+        outcome = simulation.run()
+        decisions = [event for each in "stu" for _, event in simulation.servers[each].decisions]
+    assert sum(isinstance(event, ElectionLost) for event in decisions) == 3
+    assert outcome.succeeded, outcome.violations[0]
 
 
 def test_an_extension_that_keeps_a_group_down_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -83,6 +94,27 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
     scenario = pair(f"set ha-data-wait 0\n{faults}")
     verdict, text = harm.judge(scenario, seed=1)
     assert verdict is Verdict.EXPLAINED, text
+
+
+@pytest.mark.parametrize(
+    ("group_of_y", "verdict"), [("n", Verdict.EXPLAINED), ("m", Verdict.HARMED)]
+)
+def test_only_the_harm_of_different_groups_may_be_explained_by_different_shifts(
+    monkeypatch: pytest.MonkeyPatch, group_of_y: str, verdict: Verdict
+) -> None:
+    scenario = parse_scenario(f"""
+        nodes a b
+        sentinels s
+        monitor m a quorum 1
+        monitor n b quorum 1
+        load x to m rate 1
+        load y to {group_of_y} rate 1
+        at 3s kill a
+    """)
+    # The first run has the extensions, the second has none, and the others are shifted.
+    unserved = chain([{"x", "y"}, set(), {"x"}, {"y"}], repeat(set()))
+    monkeypatch.setattr(harm, "run", lambda *_: Result(set(), set(), set(), next(unserved), 0, ""))
+    assert harm.judge(scenario, seed=1)[0] is verdict
 
 
 def test_a_shift_keeps_the_period_of_a_when_statement_between_its_steps() -> None:

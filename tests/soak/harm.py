@@ -10,8 +10,10 @@ serves with ``none``.
 
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a primary
 returns just before Redis would have replaced it. Therefore harm is *explained* if ``none`` suffers
-all of it too when one interval between two faults is longer or shorter. There is no other
-exception. The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
+all of it too when one interval between two faults is longer or shorter. Where Sentinels monitor
+several groups, the harm of each is explained by itself. There is no other exception.
+
+The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
 """
 
 from __future__ import annotations
@@ -52,7 +54,8 @@ _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
 _LONG_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, -3000, 22_000)
 # Whether a vote is split depends on where a fault falls within the second between two PINGs.
 # The shift of -50 ms is for a group that recovers one write sooner with the extensions.
-_SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, -50, *range(50, 1000, 50))
+# Beyond 12 s, the same is tried after Redis' Sentinels have demoted a replaced primary.
+_SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, -50, *range(50, 1000, 50), *range(12_100, 13_000, 100))
 _OUTAGE_MIN_US: Final = 500 * US_PER_MS  # Any change of timing causes shorter ones.
 # Redis' Sentinels demote a replaced primary after ten seconds, and it loses writes until then.
 _AFTERMATH_US: Final = 15 * US_PER_S
@@ -211,11 +214,32 @@ def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
     if not lost and not unserved:
         return Verdict.HARMLESS, ""
     harm = f"{len(lost)} confirmed writes are lost, and {len(unserved)} clients stay unserved"
+    changes = []
+    for clients in _clients_by_group(scenario):
+        own_lost = {write for write in lost if write.client in clients}
+        if own_lost or unserved & clients:
+            changes.append(_explanation(scenario, seed, own_lost, unserved & clients))
+    if not all(changes):
+        return Verdict.HARMED, harm
+    return Verdict.EXPLAINED, f"{harm}; also with none, if {', and if '.join(changes)}"
+
+
+def _clients_by_group(scenario: Scenario) -> list[set[str]]:
+    """Return the clients of each group. One that names no group could use any, so it is in all."""
+    groups = sorted({load.group for load in scenario.loads if load.group}) or [None]
+    return [
+        {load.name for load in scenario.loads if not load.group or load.group == group}
+        for group in groups
+    ]
+
+
+def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[str]) -> str:
+    """Return a change of the scenario with which ``none`` suffers all of this harm, or ""."""
     for change, moved in _moves(scenario):
         plain = run(moved, seed, "none")
         if not plain.violation and all(map(plain.loses, lost)) and unserved <= plain.unserved:
-            return Verdict.EXPLAINED, f"{harm}; also with none, if {change}"
-    return Verdict.HARMED, harm
+            return change
+    return ""
 
 
 def _moves(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
