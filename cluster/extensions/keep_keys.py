@@ -15,6 +15,9 @@ resharding that claim can be early, late or second-hand, and the keys exist nowh
    routing, but the slots are *unconfirmed* until their owner sends its own claim.
 4. A replica would inherit a slot that its primary has released, and win it back with its new epoch.
    It leaves such slots out.
+
+**The price:** a node that finds keys of another node's slot in its files keeps them too, and marks
+the slot IMPORTING. They may be outdated, if it had deleted them and then crashed before it saved.
 """
 
 from __future__ import annotations

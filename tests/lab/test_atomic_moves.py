@@ -218,6 +218,38 @@ def test_a_source_may_keep_its_keys_until_the_claim_is_confirmed(
     assert "a1 keeps ledger:" in violation(run(SECOND_HAND_CLAIM), "trimmed")
 
 
+OLD_SNAPSHOT = """\
+cluster {a1} {b1} {c1}
+config *: ha-extensions keep-keys
+config *: cluster-node-timeout 1000
+load w to slot 0 rate 50 from 2200ms until 2400ms mix none
+at 2450ms a1: SAVE
+at 2500ms move 0 to b1
+at 3s start a1
+at 4s kill a1
+at 4100ms start a1
+eventually within 10s served
+end 8s
+"""
+"""The source deletes the keys of the moved slot, and later loads them again from its snapshot."""
+
+
+@pytest.mark.slow
+def test_a_source_that_has_forgotten_its_task_may_keep_the_keys_of_an_old_snapshot() -> None:
+    crash = "when a1 enters stream-eof kill a1\nexpect a1: CLUSTER NODES contains [0-<-"
+    outcome = run(OLD_SNAPSHOT + crash)
+    assert outcome.succeeded, outcome.violations[0]
+
+
+@pytest.mark.slow
+def test_a_source_that_has_completed_its_task_must_not_keep_them(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    assert run(OLD_SNAPSHOT).succeeded
+    monkeypatch.setattr(Cluster, "set_transit", lambda cluster, slots: None)
+    assert "a1 keeps ledger:" in violation(run(OLD_SNAPSHOT), "trimmed")
+
+
 @pytest.mark.slow
 def test_a_source_must_not_wait_for_a_confirmation_for_ever(
     monkeypatch: pytest.MonkeyPatch,
