@@ -117,6 +117,11 @@ def test_only_the_harm_of_different_groups_may_be_explained_by_different_shifts(
     assert harm.judge(scenario, seed=1)[0] is verdict
 
 
+@pytest.mark.parametrize(("tick", "moved"), [(19, 19), (20, 25)])
+def test_a_shift_moves_only_the_writes_after_its_first_step(tick: int, moved: int) -> None:
+    assert harm._shifted_write(pair(""), Write("w", tick), 3_000_000, 500_000) == Write("w", moved)
+
+
 def test_a_shift_keeps_the_period_of_a_when_statement_between_its_steps() -> None:
     def move(start_ms: int, heal_ms: int) -> Scenario:
         return parse_scenario(f"""

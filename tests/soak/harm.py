@@ -235,15 +235,18 @@ def _clients_by_group(scenario: Scenario) -> list[set[str]]:
 
 def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[str]) -> str:
     """Return a change of the scenario with which ``none`` suffers all of this harm, or ""."""
-    for change, moved in _moves(scenario):
-        plain = run(moved, seed, "none")
-        if not plain.violation and all(map(plain.loses, lost)) and unserved <= plain.unserved:
-            return change
+    for from_us, shift_us in _shifts(scenario):
+        plain = run(_shifted(scenario, from_us, shift_us), seed, "none")
+        # If the fault that loses the writes has moved, it hits those of a later or earlier time.
+        moved = {_shifted_write(scenario, write, from_us, shift_us) for write in lost}
+        loses_all = all(map(plain.loses, lost)) or all(map(plain.loses, moved))
+        if not plain.violation and loses_all and unserved <= plain.unserved:
+            return f"the steps from {seconds(from_us)} on move by {seconds(shift_us)}"
     return ""
 
 
-def _moves(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
-    """Yield the scenario with one interval between steps changed, and a clause that says how."""
+def _shifts(scenario: Scenario) -> Iterator[tuple[int, int]]:
+    """Yield each change of one interval: the time of the first step that moves, and how far."""
     times_us = [
         step.time_us for step in scenario.steps if _FORMED_US < step.time_us < scenario.end_us
     ]
@@ -251,9 +254,15 @@ def _moves(scenario: Scenario) -> Iterator[tuple[str, Scenario]]:
         for previous_us, time_us in pairwise([_FORMED_US, *times_us]):
             room_us = time_us - previous_us - US_PER_MS
             if room_us > 0:  # Steps within a millisecond are parts of one fault.
-                shift_us = max(shift_ms * US_PER_MS, -room_us)
-                change = f"the steps from {seconds(time_us)} on move by {seconds(shift_us)}"
-                yield change, _shifted(scenario, time_us, shift_us)
+                yield time_us, max(shift_ms * US_PER_MS, -room_us)
+
+
+def _shifted_write(scenario: Scenario, write: Write, from_us: int, shift_us: int) -> Write:
+    """Return the write that has the same place among the steps after they have moved."""
+    load = next(each for each in scenario.loads if each.name == write.client)
+    if load.start_us + write.tick * load.interval_us < from_us:
+        return write
+    return write._replace(tick=write.tick + round(shift_us / load.interval_us))
 
 
 def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:
