@@ -32,7 +32,8 @@ unassigned, slots of an erased primary without an electable replica, and an ASK 
 lost its IMPORTING mark by a command, a crash or a failover. Without ``addresses`` no erased primary
 is replaced, and without ``open-slots`` a node ignores who owns a slot that it is importing.
 Without ``keep-keys`` a slot that is being moved can end without an owner: the source wins it back
-with a late claim, and then releases it.
+with a late claim, and then releases it. With ``keep-keys`` that takes a claim which the target
+reads more than T after the import.
 """
 
 from __future__ import annotations
@@ -41,12 +42,13 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.base.quorum import majority
+from pyredis.cluster.model.events import ClaimWon, SlotImported
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.model.slots import ALL, SLOTS, describe, of
+from pyredis.cluster.model.slots import ALL, SLOTS, contains, describe, of, parse
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
+from pyredis.lab.cluster.checked_cluster import SLACK_US, node_timeout_us, uses
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
@@ -238,6 +240,8 @@ class _Exemptions:
         self._forgotten: set[str] = set()  # IDs that some node was told to forget
         self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
         self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
+        # The slots that a source has released by command: slot -> IDs of the source and the target.
+        self._releases: dict[int, tuple[str, str]] = {}
 
     def on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
         """Record the slots and nodes that a CLUSTER command exempts from the checks."""
@@ -267,6 +271,8 @@ class _Exemptions:
             self._imports.pop((node.name, slot), None)
         elif state == b"NODE" and not uses("keep-keys", node):
             self._unassigned |= 1 << (slot % SLOTS)
+        elif state == b"NODE" and slot in node.cluster.migrating:
+            self._releases[slot] = node.cluster.myself.id, node.cluster.migrating[slot].id
 
     def forget_imports_of_replicas(self) -> None:
         """Allow a node that has been demoted to lose its IMPORTING marks."""
@@ -277,6 +283,7 @@ class _Exemptions:
     def on_recovery(self, unclaimed: int) -> None:
         """End the exemption of the slots that have an owner again."""
         self._unassigned &= unclaimed
+        self._releases = {s: ids for s, ids in self._releases.items() if contains(unclaimed, s)}
 
     def members(self) -> dict[str, SimClusterNode]:
         """Return the nodes that belong to the cluster, by ID."""
@@ -298,6 +305,9 @@ class _Exemptions:
     def slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
         exempt = self._unassigned
+        for slot, (source_id, target_id) in self._releases.items():
+            if target_id in members and _is_won_back_late(slot, source_id, members[target_id]):
+                exempt |= 1 << slot
         for node in self._nodes.values():
             if node.cluster.myself.id in self._forgotten:
                 exempt |= node.cluster.myself.slots
@@ -436,6 +446,29 @@ class _Survey:
         if actual.is_replica:  # It does not know its primary itself.
             return False
         return known.is_replica or known.primary is not None
+
+
+def _is_won_back_late(slot: int, source_id: str, target: SimClusterNode) -> bool:
+    """Return whether a target has lost a slot to its source after ``keep-keys`` stopped outbidding.
+
+    The extension counts its node timeout from the last import of any slot from that source.
+    """
+    imported_us: int | None = None
+    is_late = False
+    for time_us, decision in target.decisions:
+        if isinstance(decision, SlotImported):
+            if decision.source_id == source_id:
+                imported_us = time_us
+            if decision.slot == slot:
+                is_late = False
+        elif (
+            isinstance(decision, ClaimWon)
+            and imported_us is not None
+            and (decision.claimant_id, decision.owner_id) == (source_id, target.cluster.myself.id)
+            and contains(parse(decision.slots), slot)
+        ):
+            is_late = time_us - imported_us > node_timeout_us(target)
+    return is_late
 
 
 def _lost_voters(node: SimClusterNode, members: dict[str, SimClusterNode]) -> list[KnownNode]:

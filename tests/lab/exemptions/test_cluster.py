@@ -8,6 +8,7 @@ import pytest
 
 from pyredis.base.quorum import majority
 from pyredis.cluster import configuration
+from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
@@ -147,6 +148,42 @@ def test_a_moved_slot_loses_its_owner_after_all_nodes_have_read_their_messages()
     assert run(text, (3.05, block), (4, drop_the_slot)).succeeded
     outcome = run(text, (3.05, block), (4.5, drop_the_slot))
     assert "no node claims the slots 0" in violation(outcome, "one-owner")
+
+
+def late_claim(extensions: str, heal_ms: int) -> str:
+    """Return a scenario in which b1 reads a newer claim of a1 to a slot that it has imported."""
+    return f"""
+        cluster 3 x 1
+        config *: cluster-node-timeout 2000
+        config *: cluster-ping-interval 50   # Only heartbeats spread the new epochs.
+        set ha-extensions {extensions}
+        at 3s reshard 0 to b1 steps 2
+        at 3100ms partition b1 from {{a1,c1}}
+        at 3200ms b1: CLUSTER SETSLOT 0 NODE {{b1.id}}
+        at 3200ms a1: CLUSTER BUMPEPOCH
+        at 3400ms c1: CLUSTER BUMPEPOCH
+        at 3600ms a1: CLUSTER BUMPEPOCH
+        at {heal_ms}ms heal
+        at 7s a1: CLUSTER SETSLOT 0 NODE {{b1.id}}
+        expect a1: CLUSTER NODES contains " connected 1-5460"
+        end 15s
+    """
+
+
+@pytest.mark.parametrize("extensions", ["none", "keep-keys"])
+def test_a_claim_of_the_source_after_a_node_timeout_leaves_no_owner(extensions: str) -> None:
+    text = late_claim(extensions, heal_ms=5300)
+    assert run(text + 'expect b1: CLUSTER NODES contains " connected 5461-10921"').succeeded
+
+
+def test_a_claim_of_the_source_within_a_node_timeout_leaves_no_owner(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: the same claim after a node timeout, when ``keep-keys`` no longer outbids it."""
+    text = late_claim("keep-keys", heal_ms=3800)
+    assert run(text + "expect owner 0 == b1").succeeded
+    monkeypatch.setattr(KeepKeys, "before_claim", lambda *_: None)
+    assert "no node claims the slots 0" in violation(run(text), "one-owner")
 
 
 def test_a_node_takes_a_slot_although_the_transaction_has_not_assigned_it() -> None:
