@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, repeat
+from itertools import chain, cycle
 
 import pytest
 
@@ -97,24 +97,16 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
 
 
 @pytest.mark.parametrize(
-    ("group_of_y", "verdict"), [("n", Verdict.EXPLAINED), ("m", Verdict.HARMED)]
+    ("shifted", "verdict"),
+    [("xy", Verdict.EXPLAINED), ("x", Verdict.HARMED), ("y", Verdict.HARMED)],
 )
-def test_only_the_harm_of_different_groups_may_be_explained_by_different_shifts(
-    monkeypatch: pytest.MonkeyPatch, group_of_y: str, verdict: Verdict
+def test_the_harm_of_each_client_needs_an_explanation_of_its_own(
+    monkeypatch: pytest.MonkeyPatch, shifted: str, verdict: Verdict
 ) -> None:
-    scenario = parse_scenario(f"""
-        nodes a b
-        sentinels s
-        monitor m a quorum 1
-        monitor n b quorum 1
-        load x to m rate 1
-        load y to {group_of_y} rate 1
-        at 3s kill a
-    """)
-    # The first run has the extensions, the second has none, and the others are shifted.
-    unserved = chain([{"x", "y"}, set(), {"x"}, {"y"}], repeat(set()))
+    # The first run has the extensions, and the second has none. Each shifted run harms one client.
+    unserved = chain([{"x", "y"}, set()], ({client} for client in cycle(shifted)))
     monkeypatch.setattr(harm, "run", lambda *_: Result(set(), set(), set(), next(unserved), 0, ""))
-    assert harm.judge(scenario, seed=1)[0] is verdict
+    assert harm.judge(pair("at 3s kill a"), seed=1)[0] is verdict
 
 
 @pytest.mark.parametrize(("tick", "moved"), [(19, 19), (20, 25)])

@@ -10,8 +10,9 @@ serves with ``none``.
 
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a primary
 returns just before Redis would have replaced it. Therefore harm is *explained* if ``none`` suffers
-all of it too when one interval between two faults is longer or shorter. Where Sentinels monitor
-several groups, the harm of each is explained by itself. There is no other exception.
+all of it too when one interval between two faults is longer or shorter. Clients use different
+groups or slots, which different faults hit, so the harm of each is explained by itself. There is no
+other exception.
 
 The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
 """
@@ -214,23 +215,13 @@ def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
     if not lost and not unserved:
         return Verdict.HARMLESS, ""
     harm = f"{len(lost)} confirmed writes are lost, and {len(unserved)} clients stay unserved"
-    changes = []
-    for clients in _clients_by_group(scenario):
-        own_lost = {write for write in lost if write.client in clients}
-        if own_lost or unserved & clients:
-            changes.append(_explanation(scenario, seed, own_lost, unserved & clients))
+    changes = [
+        _explanation(scenario, seed, {w for w in lost if w.client == client}, unserved & {client})
+        for client in sorted({write.client for write in lost} | unserved)
+    ]
     if not all(changes):
         return Verdict.HARMED, harm
     return Verdict.EXPLAINED, f"{harm}; also with none, if {', and if '.join(changes)}"
-
-
-def _clients_by_group(scenario: Scenario) -> list[set[str]]:
-    """Return the clients of each group. One that names no group could use any, so it is in all."""
-    groups = sorted({load.group for load in scenario.loads if load.group}) or [None]
-    return [
-        {load.name for load in scenario.loads if not load.group or load.group == group}
-        for group in groups
-    ]
 
 
 def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[str]) -> str:
