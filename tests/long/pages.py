@@ -106,48 +106,27 @@ class Repetition(NamedTuple):
 
 
 REPETITIONS = {
+    ("instructions", "ebff5582"): Repetition(
+        Attempt.REPAIRED,
+        "A test with `FakeRedis` needed 3.2 % more instructions than in the recorded commit, "
+        "because the garbage collector ran in every test. A server now has fewer objects.",
+    ),
+    ("slow-1", "ebff5582"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "A repair of Sentinel had shifted the timing of simulated runs, so some captions of the "
+        "course were wrong. They were corrected, and one lesson's partition now ends earlier.",
+    ),
     ("costs-large", "da73664a"): Repetition(
         Attempt.CHECK_CHANGED,
         "A ZDIFF that named two sets over and over took 300 ms; pyredis was repaired. In the next "
         "run, a node could not start because its bus port was in use. The harness now chooses a "
         "port whose bus port is free.",
     ),
-    ("instructions", "665f62a9"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "A test with `FakeRedis` needed up to 3.7 % more instructions than in the recorded commit, "
-        "nearly all of them in the garbage collector. The job now compares with a later commit.",
-    ),
     ("lost-writes", "d1fc8cdb"): Repetition(
         Attempt.CHECK_CHANGED,
         "During a failover, the harness took the old primary for the current one, and erased the "
         "new one. In the next run, Sentinel promoted a server that was still empty, as Redis' "
         "Sentinel does. The next faults now wait until an erased server has copied the data.",
-    ),
-    ("harm-sentinel", "00fa80fc"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "With one seed, `best-copy` let a running primary lose all its keys; pyredis was repaired. "
-        "With another, a check demanded that a Sentinel remember a replica that a power loss had "
-        "kept it from saving; it no longer does.",
-    ),
-    ("harm-cluster", "37ec22d6"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "Four seeds failed. With two, two checks of atomic moves did not expect the keys that "
-        "`keep-keys` holds until a claim is confirmed; they now do. With the others, the search "
-        "for the same harm without extensions shifted a move but not its faults; it now shifts "
-        "both.",
-    ),
-    ("simulator", "547b291e"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "Two scenarios of a lesson had changed, and had to be recorded on Redis again.",
-    ),
-    ("summaries-course", "164b552d"): Repetition(
-        Attempt.REPAIRED,
-        "A summary counted attempts of a move as similar that had failed in different states.",
-    ),
-    ("lessons", "37ec22d6"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "With one seed, two Sentinels split the vote, and a prediction was wrong. In the lesson's "
-        "scenario, one of them now waits longer.",
     ),
     ("test-failovers", "25e1fa2f"): Repetition(
         Attempt.CHECK_CHANGED,
