@@ -286,8 +286,12 @@ class Group:
 
         Redis: ``sentinelForceHelloUpdateForMaster``.
         """
+        self.send_hello_by(DUE_NOW)
+
+    def send_hello_by(self, due_ms: int) -> None:
+        """Bring forward each hello message that is due after ``due_ms``."""
         for instance in self.members():
-            instance.hello_due_ms = DUE_NOW
+            instance.hello_due_ms = min(instance.hello_due_ms, due_ms)
         self.schedule_rules()
 
     def reset(self, now_ms: int) -> None:

@@ -352,7 +352,10 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
                 link.reconnect(now_ms)
     for group in sentinel.groups.values():
         extensions.attach(group)
-        group.send_hello_now()
+        if any(attribute.startswith("announce_") for attribute in new):
+            group.send_hello_now()  # The peers need our new address.
+        else:
+            group.schedule_rules()
     sentinel.shared.save()
 
 
@@ -365,7 +368,7 @@ def get_periods(sentinel: Sentinel) -> dict[bytes, bytes]:
     return {name.encode(): b"%d" % getattr(periods, each) for name, each in PERIODS.items()}
 
 
-def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
+def set_periods(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
     """Handle SENTINEL DEBUG with arguments: apply pairs of a parameter name and milliseconds.
 
     Raises Error at the first invalid pair; those before it stay applied.
@@ -381,7 +384,7 @@ def set_periods(sentinel: Sentinel, words: Sequence[str]) -> None:
             raise Error(f"ERR Invalid argument '{text}' for SENTINEL DEBUG '{name}'")
         setattr(sentinel.shared.periods, PERIODS[name.upper()], value)
     for group in sentinel.groups.values():
-        group.send_hello_now()
+        group.send_hello_by(now_ms + sentinel.shared.periods.hello_ms)  # The period may be shorter.
 
 
 def simulate_failure(sentinel: Sentinel, words: Sequence[str]) -> tuple[str, ...]:

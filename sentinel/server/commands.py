@@ -350,10 +350,10 @@ def config(ctx: SentinelContext, action: bytes, *words: bytes) -> Reply:
 @subcommand("DEBUG", -2, "7.0.0", "[parameter value [parameter value ...]]")
 def debug(ctx: SentinelContext, *words: bytes) -> Reply:
     """Returns or changes Sentinel's timing parameters, in milliseconds."""
-    service, machine, _ = _unpack(ctx)
+    service, machine, now_ms = _unpack(ctx)
     if not words:
         return admin.get_periods(machine)
-    admin.set_periods(machine, list(map(decode, words)))
+    admin.set_periods(machine, now_ms, list(map(decode, words)))
     service.finish()
     return OK
 

@@ -418,6 +418,11 @@ def test_a_change_is_published_and_saved(rig: Rig, name: str, arguments: Any, ev
     assert failover.is_active == rig.primary.link.is_open == rig.replica1.link.is_open == is_kept
 
 
+def test_a_shorter_period_brings_the_next_hello_message_forward(rig: Rig) -> None:
+    admin.set_periods(rig.machine, rig.now, ["publish-period", "300"])
+    assert {member.hello_due_ms for member in rig.group.members()} == {rig.now + 300}
+
+
 def test_new_credentials_reconnect_the_links_that_use_them(rig: Rig) -> None:
     admin.set_settings(rig.machine, rig.now, ["announce-port", "1"])
     assert rig.peer1.link.is_open
@@ -501,8 +506,8 @@ def test_options_and_periods_take_effect(rig: Rig) -> None:
     rig.clear()
     for words in ("ping-period", "ping-period 0", "unknown 1"):
         with pytest.raises(Error):
-            admin.set_periods(rig.machine, words.split())
-    admin.set_periods(rig.machine, ["ping-period", "7"])
+            admin.set_periods(rig.machine, rig.now, words.split())
+    admin.set_periods(rig.machine, rig.now, ["ping-period", "7"])
     assert rig.shared.periods.ping_ms == 7
     assert rig.group.rules_are_due
     assert admin.get_settings(rig.machine, ["*-PORT"]) == {b"announce-port": b"0"}

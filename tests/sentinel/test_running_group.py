@@ -16,7 +16,7 @@ from pyredis.sentinel.model.info import Report
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import detection
 from pyredis.sentinel.rules.selection import select, sort_key, why_ineligible
-from pyredis.sentinel.server.admin import find, reset, set_options
+from pyredis.sentinel.server.admin import find, reset, set_options, set_periods, set_settings
 from pyredis.sentinel.server.status import flags
 from tests.sentinel.rig import DOWN_AFTER_MS, INFO_PERIOD_MS, REPLY_VALID_MS, Rig
 from tests.sentinel.world import NAME, World, names, ready, why_reply
@@ -244,8 +244,11 @@ def _peers(world: World) -> set[int]:
 
 @pytest.mark.parametrize("seed", range(10))
 def test_a_sentinel_that_a_peer_has_discovered_can_select_a_replica(seed: int) -> None:
-    # Redis' own test of SENTINEL FAILOVER waits only until the Sentinels know each other.
+    # Redis' own test of SENTINEL FAILOVER changes some settings, and then waits only until the
+    # Sentinels know each other.
     world = World(seed)
+    set_periods(world.sentinels[0].machine, world.now_ms, ["tilt-period", "5000"])
+    set_settings(world.sentinels[0].machine, world.now_ms, ["loglevel", "notice"])
     group, peer = first(world), world.sentinels[1].group
     assert world.run(1000, until=lambda: group.my_id in peer.peers)
     world.run(max(world.delays_ms))  # The reply to INFO can be slower than the hello message.
