@@ -197,7 +197,23 @@ def close_with_loop(client: Any) -> Any:
     pool = client.connection_pool
     base = pool.connection_class
     pool.connection_class = type(base.__name__, (_ClosedWithLoop, base), {})
+    unbind_locks(client, pool)
     return client
+
+
+def unbind_locks(*owners: Any) -> None:
+    """Give the parts of a new async client locks that work in one event loop after another.
+
+    An ``asyncio.Lock`` belongs for good to the first loop in which a task has waited for it.
+    """
+    import asyncio  # A test with only synchronous clients does not pay for this import.
+
+    for owner in owners:
+        for name in ("_lock", "_single_conn_lock", "_initialize_lock"):
+            if hasattr(owner, name):
+                lock: Any = asyncio.Lock()
+                lock._get_loop = asyncio.get_running_loop
+                setattr(owner, name, lock)
 
 
 @functools.cache

@@ -117,6 +117,26 @@ def test_async_clients_close_their_sockets_with_each_event_loop(make: Any) -> No
     assert resources() == before
 
 
+@pytest.mark.parametrize(
+    ("make", "options"),
+    [
+        (Server, {}),
+        (Server, {"single_connection_client": True}),
+        (SentinelGroup, {}),
+        (Cluster, {}),
+    ],
+)
+def test_tasks_share_an_async_client_in_one_event_loop_after_another(
+    make: Any, options: dict[str, Any]
+) -> None:
+    async def count_twice() -> int:
+        return max(await asyncio.gather(client.incr("count"), client.incr("count")))
+
+    with make() as group:
+        client = group.async_client(**options)
+        assert [asyncio.run(count_twice()) for _ in range(2)] == [2, 4]
+
+
 def test_a_fault_from_before_a_reset_does_not_end_a_later_one() -> None:
     with SentinelGroup(replicas=0, sentinels=1) as group:
         with group.primary.pause(optional=True):

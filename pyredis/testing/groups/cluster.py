@@ -12,6 +12,7 @@ from pyredis.cluster.model.slots import SLOTS, of, slot_of
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import decode, encode
+from pyredis.testing.connections import unbind_locks
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.groups.group import (
@@ -573,6 +574,7 @@ def _close_with_loop(client: Any) -> None:
         return await initialize(*args, **kwargs)
 
     client.initialize = guard_and_initialize
+    unbind_locks(client, client.nodes_manager)
 
 
 def _sees_in_role(node: GroupNode, other: GroupNode, ignored_slots: int) -> bool:
