@@ -139,7 +139,8 @@ class MoveChecks:
             used = myself.slots | (task.slots if task is not None and task.is_running else 0)
             unconfirmed = _unconfirmed(node) & moved
             self._check_wait(node, unconfirmed)
-            reloaded = self._unfinished[node.name] & slots.of(node.cluster.importing)
+            unfinished = self._unfinished[node.name] if uses("keep-keys", node) else 0
+            reloaded = unfinished & slots.of(node.cluster.importing)
             exempt = used | self._untold[myself.shard_id] | unconfirmed | reloaded
             if stale := _contents(node, slots.without(moved, exempt)):
                 key = _show(min(stale))
