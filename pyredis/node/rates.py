@@ -25,6 +25,8 @@ class Rate:
     __slots__ = ("_last", "_rates", "per_second")
 
     def __init__(self) -> None:
+        # An empty tuple is shared. With a container for each rate, a test that starts a server
+        # would allocate enough objects to make the garbage collector run every time.
         self._rates: tuple[float, ...] = ()
         self._last = 0
         self.per_second = 0.0
