@@ -102,6 +102,10 @@ class Runner:
         # refusal of its scripts would end the file.
         for path in folder.glob("tests/unit/scripting.tcl"):
             path.write_bytes(_DEBUGGER.sub(rb"catch {\n\g<0>}\n", path.read_bytes()))
+        # One test expects the expiry of a large set to appear in the latency monitor. On a fast
+        # machine, pyredis frees that set in less than the test's threshold of 20 ms.
+        for path in folder.glob("tests/unit/latency-monitor.tcl"):
+            path.write_bytes(path.read_bytes().replace(b"-threshold 20\n", b"-threshold 2\n"))
         (folder / "src").mkdir()
         server = f'{shlex.join(subject.server)} "$@" {shlex.join(subject.arguments)}'
         for name, line in {
