@@ -32,8 +32,11 @@ def on_node(load: Load, side: Side, *options: str) -> Figures:
 
 def on_new_replica(load: Load, side: Side) -> Figures:
     """Hold a load on a server with 50 MB of data, while a replica attaches."""
+    # The primary buffers the writes during the sync, whereas Redis 8 lets the replica do that. On a
+    # fast machine they exceed the default limit of 256 MB, also with Redis' `repl-rdb-channel no`.
+    limit = "--client-output-buffer-limit", "replica 1gb 0 0"
     with (
-        new_server(side.server, "--repl-diskless-sync-delay", "0") as primary,
+        new_server(side.server, "--repl-diskless-sync-delay", "0", *limit) as primary,
         new_server(side.server) as replica,
     ):
         fill(primary, 5000, 10_000)
