@@ -18,6 +18,7 @@ from pyredis.sentinel.model.events import ElectionLost, SdownReason
 from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
 from tests.soak.harm import Result, Verdict, Write
+from tests.support.scenarios import with_extensions
 
 pytestmark = pytest.mark.slow
 
@@ -94,6 +95,36 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
     scenario = pair(f"set ha-data-wait 0\n{faults}")
     verdict, text = harm.judge(scenario, seed=1)
     assert verdict is Verdict.EXPLAINED, text
+
+
+def test_a_loss_that_follows_the_switch_to_the_rules_of_redis_is_explained() -> None:
+    seed = 247461704  # A replica is promoted by force before it has the keys of an import.
+    verdict, text = harm.judge(harm.draw("cluster", seed), seed)
+    assert verdict is Verdict.EXPLAINED
+    assert "the extensions are on only until" in text
+
+
+def test_an_extension_that_lets_another_node_take_a_slot_is_found(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """With the extensions, b1 claims the slot without its keys, while a2 still confirms writes."""
+
+    def with_theft(scenario: Scenario, extensions: str) -> Scenario:
+        return with_extensions(with_claim if extensions == "all" else scenario, extensions)
+
+    text = """
+        cluster {a1,a2} {b1} {c1}
+        set cluster-node-timeout 5000
+        load w to slot 0 rate 10 from 2s until 6s mix none wait 1 100ms
+        at 3s partition {a1,a2} from {b1,c1}
+        at 4s heal
+        end 8s
+    """
+    theft = "at 3100ms b1: CLUSTER BUMPEPOCH\nat 3100ms b1: CLUSTER DELSLOTS 0\n"
+    with_claim = parse_scenario(f"{text}{theft}at 3100ms b1: CLUSTER ADDSLOTS 0")
+    monkeypatch.setattr(harm, "with_extensions", with_theft)
+    monkeypatch.setattr(Simulation, "report", lambda self, violation: None)
+    assert harm.judge(parse_scenario(text), seed=1)[0] is Verdict.HARMED
 
 
 @pytest.mark.parametrize(

@@ -10,9 +10,13 @@ serves with ``none``.
 
 An extension changes when things happen, so it can be unlucky where Redis is lucky: a primary
 returns just before Redis would have replaced it. Therefore harm is *explained* if ``none`` suffers
-all of it too when one interval between two faults is longer or shorter. Clients use different
-groups or slots, which different faults hit, so the harm of each is explained by itself. There is no
-other exception.
+all of it too when one interval between two faults is longer or shorter. Different faults can hit
+different clients, so the harm of each is explained by itself.
+
+In a cluster, many faults wait for a state of a slot's move. After one failover at another time,
+the two runs therefore meet different faults, and no shift may bring them together again. So a
+cluster's loss is also explained if it still happens when the extensions are switched off while the
+slot is healthy: all nodes name the same owner, and its replicas then confirm a write.
 
 The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
 """
@@ -26,15 +30,17 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import Enum
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, product
 from typing import Final, NamedTuple
 
+from pyredis.cluster.model.slots import slot_of
 from pyredis.config import ha_extensions
 from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.ledger import missing_writes
-from pyredis.lab.clients.load import Wait
+from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.clients.outages import outages
+from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.cluster import Repair
@@ -57,6 +63,7 @@ _LONG_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, -3000, 22_000)
 # The shift of -50 ms is for a group that recovers one write sooner with the extensions.
 # Beyond 12 s, the same is tried after Redis' Sentinels have demoted a replaced primary.
 _SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, -50, *range(50, 1000, 50), *range(12_100, 13_000, 100))
+_SWITCH_OFF: Final = ("CONFIG SET ha-extensions none", "CONFIG REWRITE")
 _OUTAGE_MIN_US: Final = 500 * US_PER_MS  # Any change of timing causes shorter ones.
 # Redis' Sentinels demote a replaced primary after ten seconds, and it loses writes until then.
 _AFTERMATH_US: Final = 15 * US_PER_S
@@ -128,13 +135,19 @@ def run(scenario: Scenario, seed: int, extensions: str) -> Result:
     """Simulate a scenario with this value of ``ha-extensions`` on all servers."""
     scenario = with_extensions(scenario, extensions)
     with reduced_gc(), Runner().simulation(scenario, seed) as simulation:
-        simulation.observer = before_repair = _BeforeRepair(simulation)
-        outcome = simulation.run()
-        # A run ends early if the liveness checks demand no recovery, which may still happen.
-        for _ in range(_PATIENCE_S):
-            if not outcome.succeeded or not _unserved(simulation):
-                break
-            simulation.world.run(simulation.world.now_us + US_PER_S)
+        simulation.start()
+        return _finish(simulation, extensions)
+
+
+def _finish(simulation: Simulation, extensions: str) -> Result:
+    """Run a simulation that has started to its end."""
+    simulation.observer = before_repair = _BeforeRepair(simulation)
+    outcome = simulation.finish()
+    # A run ends early if the liveness checks demand no recovery, which may still happen.
+    for _ in range(_PATIENCE_S):
+        if not outcome.succeeded or not _unserved(simulation):
+            break
+        simulation.world.run(simulation.world.now_us + US_PER_S)
 
     kept, lost, confirmed, outages_us = set(), set(), set(), []
     for client in simulation.clients.values():
@@ -226,6 +239,11 @@ def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
 
 def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[str]) -> str:
     """Return a change of the scenario with which ``none`` suffers all of this harm, or ""."""
+    if scenario.is_cluster and not unserved:
+        # WAIT confirms this write after the switch, so every replica then has the earlier ones too.
+        off_us = _time_us(scenario, max(lost))
+        if _loses_after_switching_off(scenario, seed, lost, off_us):
+            return f"the extensions are on only until {seconds(off_us)}"
     for from_us, shift_us in _shifts(scenario):
         plain = run(_shifted(scenario, from_us, shift_us), seed, "none")
         # If the fault that loses the writes has moved, it hits those of a later or earlier time.
@@ -234,6 +252,28 @@ def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[
         if not plain.violation and loses_all and unserved <= plain.unserved:
             return f"the steps from {seconds(from_us)} on move by {seconds(shift_us)}"
     return ""
+
+
+def _loses_after_switching_off(
+    scenario: Scenario, seed: int, lost: set[Write], off_us: int
+) -> bool:
+    """Return whether a cluster loses one client's writes without extensions from ``off_us`` on."""
+    with reduced_gc(), Runner().simulation(with_extensions(scenario, "all"), seed) as simulation:
+        simulation.start()
+        simulation.advance(off_us)
+        for name, command in product(simulation.nodes, _SWITCH_OFF):
+            if simulation.ask(name, command.split()) != "OK":
+                return False
+        last = max(lost)
+        slot = slot_of(simulation.clients[last.client].ledger.key)
+        nodes = [each for each in simulation.nodes.values() if isinstance(each, SimClusterNode)]
+        owners = [node.cluster.table.owners[slot] for node in nodes]
+        if len({owner and owner.id for owner in owners}) > 1:
+            return False  # An extension may have caused the conflict in which the writes are lost.
+        plain = _finish(simulation, "none")
+        if any(node.engine.config.ha_extensions for node in nodes if simulation.is_up(node.name)):
+            return False  # An erased node has returned with its first configuration.
+    return not plain.violation and last in plain.confirmed and all(map(plain.loses, lost))
 
 
 def _shifts(scenario: Scenario) -> Iterator[tuple[int, int]]:
@@ -250,10 +290,19 @@ def _shifts(scenario: Scenario) -> Iterator[tuple[int, int]]:
 
 def _shifted_write(scenario: Scenario, write: Write, from_us: int, shift_us: int) -> Write:
     """Return the write that has the same place among the steps after they have moved."""
-    load = next(each for each in scenario.loads if each.name == write.client)
-    if load.start_us + write.tick * load.interval_us < from_us:
+    if _time_us(scenario, write) < from_us:
         return write
-    return write._replace(tick=write.tick + round(shift_us / load.interval_us))
+    return write._replace(tick=write.tick + round(shift_us / _load(scenario, write).interval_us))
+
+
+def _load(scenario: Scenario, write: Write) -> Load:
+    return next(each for each in scenario.loads if each.name == write.client)
+
+
+def _time_us(scenario: Scenario, write: Write) -> int:
+    """Return the beginning of the interval in which a write was acknowledged."""
+    load = _load(scenario, write)
+    return load.start_us + write.tick * load.interval_us
 
 
 def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:
