@@ -116,18 +116,6 @@ REPETITIONS = {
         "A repair of Sentinel had shifted the timing of simulated runs, so some captions of the "
         "course were wrong. They were corrected, and one lesson's partition now ends earlier.",
     ),
-    ("costs-large", "da73664a"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "A ZDIFF that named two sets over and over took 300 ms; pyredis was repaired. In the next "
-        "run, a node could not start because its bus port was in use. The harness now chooses a "
-        "port whose bus port is free.",
-    ),
-    ("lost-writes", "d1fc8cdb"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "During a failover, the harness took the old primary for the current one, and erased the "
-        "new one. In the next run, Sentinel promoted a server that was still empty, as Redis' "
-        "Sentinel does. The next faults now wait until an erased server has copied the data.",
-    ),
     ("test-failovers", "25e1fa2f"): Repetition(
         Attempt.CHECK_CHANGED,
         "In one run, a cluster client's retries outlasted the outage, but not on Redis. Other "
