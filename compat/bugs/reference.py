@@ -20,6 +20,7 @@ from pyredis.protocol.requests import RequestReader
 _READ_BYTES: Final = 1 << 16
 _MORE: Final = getattr(socket, "MSG_MORE", 0)  # only on Linux
 _ENDS_OF_MULTI: Final = (b"EXEC", b"DISCARD")
+_RESTARTS: Final = (["restart"], ["empty-restart"])
 
 
 class PlannedFault(NamedTuple):
@@ -91,6 +92,10 @@ class _Proxy:
                         server.shutdown(socket.SHUT_RDWR)
                         return
                     end = len(data) - reader.unfinished_bytes
+                    if faults in _RESTARTS:
+                        # The server restarts before the rest of a pipeline arrives.
+                        data = data[:end]
+                        break
                 server.sendall(data)
             server.shutdown(socket.SHUT_RDWR)
 
@@ -110,7 +115,7 @@ class _Proxy:
             while (data := server.recv(_READ_BYTES)) and faults != ["lost-reply"]:
                 if faults == ["empty-restart"]:
                     self._site.server.call("FLUSHALL")
-                if faults in (["restart"], ["empty-restart"]):
+                if faults in _RESTARTS:
                     self._site.restart()
                 if faults == ["lost-write"]:
                     faults.clear()
