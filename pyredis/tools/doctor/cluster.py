@@ -106,7 +106,25 @@ def _shard(survey: Survey, views: Views, primary: Server, needed: int) -> Iterat
     for replica in replicas:
         if replica not in reasons:
             yield from copies.examine_successor(survey, primary, replica, current)
+            yield from _unreached_followers(views, replica, current)
     yield from copies.examine(f"the shard of {primary.name}", primary, [primary, *replicas])
+
+
+def _unreached_followers(
+    views: Views, successor: Server, replicas: list[Server]
+) -> Iterator[Finding]:
+    """Yield the replicas that would miss the message with which ``successor`` takes over."""
+    lines = views[successor].lines
+    for replica in replicas:
+        if replica is not successor and not _is_up(lines.get(views[replica].myself.id)):
+            # The outcome is a race. If a replica of Redis first hears of the failover from its
+            # returning primary, it stays the replica of that node (Redis 15530).
+            yield unchecked(
+                f"Whether {replica.name} would follow {successor.name} after a failover",
+                f"{successor.name} does not reach it on the cluster bus",
+                "Let all nodes reach each other's cluster bus ports, and check "
+                "cluster-announce-bus-port.",
+            )
 
 
 # Present faults
