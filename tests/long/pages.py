@@ -116,14 +116,65 @@ REPETITIONS = {
         "A repair of Sentinel had shifted the timing of simulated runs, so some captions of the "
         "course were wrong. They were corrected, and one lesson's partition now ends earlier.",
     ),
+    ("slow-2", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "The same repair had changed figures in the answers to the assignments. They were "
+        "corrected.",
+    ),
+    ("python-oldest", "4d855168"): Repetition(
+        Attempt.REPAIRED,
+        "Concurrent tasks could use `async_client()` in only one event loop, because the locks of "
+        "redis-py stayed bound to it.",
+    ),
+    ("tcl-sentinel", "4d855168"): Repetition(
+        Attempt.REPAIRED,
+        "`SENTINEL DEBUG` sent a hello message at once, so a manual failover could start before "
+        "the Sentinel knew a good replica. That test had needed a second attempt.",
+    ),
+    ("doctor-redis", "4d855168"): Repetition(
+        Attempt.REPAIRED,
+        "In 1 of 64 seeds, the doctor said yes to a shard in which a replica announces a wrong bus "
+        "port. Redis can leave it the replica of a replica, so the verdict is now *unknown*.",
+    ),
+    ("simulator", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "In one scenario, Sentinel chose a replica within milliseconds of the limit for the age of "
+        "an `INFO`. The faults were moved, and the scenario was recorded on Redis again.",
+    ),
+    ("sustained", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "On a fast machine, the writes during a full sync exceeded the default limit of a "
+        "replica's output buffer. Redis fails too, but only with `repl-rdb-channel no`; pyredis "
+        "has no such channel. Both servers now get a limit of 1 GB.",
+    ),
+    ("tcl-commands", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "A test of the latency monitor expects an expiry to take 20 ms, and pyredis needed 13 ms. "
+        "Both servers now get a threshold of 2 ms. Another test needed [a second "
+        "attempt](#tcl-commands), because TCP BBR can delay a client's close, also for Redis.",
+    ),
+    ("harm-sentinel", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "3 of 500 seeds failed. The limit for a failover now allows for a split vote after the "
+        "second election, which also delays Redis. The search for the same harm without "
+        "extensions now treats each client separately, and tries more times for a fault.",
+    ),
+    ("harm-cluster", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "6 of 500 seeds failed. A loss is now also explained if it moves with its fault, or if it "
+        "happens after the extensions are switched off. With `keep-keys`, two checks now accept "
+        "the keys and the slots that this extension keeps.",
+    ),
+    ("fault-search-empty-restart", "4d855168"): Repetition(
+        Attempt.CHECK_CHANGED,
+        "2 of 40 verdicts differed, because the harness restarted Redis after a whole pipeline "
+        "instead of after the chosen command.",
+    ),
     ("test-failovers", "25e1fa2f"): Repetition(
         Attempt.CHECK_CHANGED,
         "In one run, a cluster client's retries outlasted the outage, but not on Redis. Other "
         "clients slow such retries down, more so on pyredis, so they now use another cluster. The "
         "six cases with a lock were exempted after an earlier failure.",
-    ),
-    ("mocks", "c576f6c3"): Repetition(
-        Attempt.UNCHANGED, "On a busy machine, 1 of 1,470 results differed from that of Redis."
     ),
     ("switching", "86072968"): Repetition(
         Attempt.UNCHANGED, "The source of one suite could not be downloaded."
