@@ -286,3 +286,12 @@ def test_a_group_settles_after_stalls_that_can_split_the_vote(seed: int) -> None
             group._runtime.poll()
         group.settle()
         assert group.primary is not old
+
+
+def test_settle_waits_until_the_sentinels_have_reconnected(group: SentinelGroup) -> None:
+    # A Sentinel makes one attempt a second, so it cannot follow the second restart at once.
+    for _ in range(2):
+        group.primary.restart()
+        group.settle()
+    for sentinel in group.sentinels:
+        assert sentinel.client().sentinel_master("mymaster")["flags"] == "master"
