@@ -282,8 +282,9 @@ class SentinelGroup(NamedGroup):
                 return f"{sentinel.name} has not finished the failover"
             # A later failover needs current reports of the replicas, and the votes of the peers.
             seen = [each for each in view.members() if each.run_id and not each.is_down]
-            # A node that has restarted may still be marked as down before the Sentinel reconnects.
-            ports = {sentinel.port, *(each.port for each in seen if each.link.is_open)}
+            # Until the Sentinel has reconnected to a restarted node, it can decide that it is down.
+            linked = [each for each in seen if each.link.is_open and not each.link.is_disconnected]
+            ports = {sentinel.port, *(each.port for each in linked)}
             synced = {each.port for each in view.replicas.values() if each.report.is_synced}
             for node in (primary, *replicas, *near):
                 must_sync = node in replicas and not self._network.lag_ms(node._node)
