@@ -118,7 +118,7 @@ REPETITIONS = {
     ),
     ("slow-2", "4d855168"): Repetition(
         Attempt.CHECK_CHANGED,
-        "The same repair had changed figures in the answers to the assignments. They were "
+        "A repair of Sentinel had changed figures in the answers to the assignments. They were "
         "corrected.",
     ),
     ("python-oldest", "4d855168"): Repetition(
@@ -151,13 +151,13 @@ REPETITIONS = {
         Attempt.CHECK_CHANGED,
         "A test of the latency monitor expects an expiry to take 20 ms, and pyredis needed 13 ms. "
         "Both servers now get a threshold of 2 ms. Another test needed [a second "
-        "attempt](#tcl-commands), because TCP BBR can delay a client's close, also for Redis.",
+        "attempt](#tcl-commands). Its file failed 13 of 50 further runs, and none of 9 on Redis.",
     ),
     ("harm-sentinel", "4d855168"): Repetition(
         Attempt.CHECK_CHANGED,
         "3 of 500 seeds failed. The limit for a failover now allows for a split vote after the "
         "second election, which also delays Redis. The search for the same harm without "
-        "extensions now treats each client separately, and tries more times for a fault.",
+        "extensions now treats each client separately, and tries more moments for each fault.",
     ),
     ("harm-cluster", "4d855168"): Repetition(
         Attempt.CHECK_CHANGED,
