@@ -170,16 +170,10 @@ REPETITIONS = {
         "2 of 40 verdicts differed, because the harness restarted Redis after a whole pipeline "
         "instead of after the chosen command.",
     ),
-    ("search", "a30fd013"): Repetition(
+    ("search", "234b52ef"): Repetition(
         Attempt.REPAIRED,
         "`SentinelGroup.settle` returned before the Sentinel had reconnected to a restarted "
         "primary. In one run, an unplanned failover then promoted an empty replica.",
-    ),
-    ("test-failovers", "25e1fa2f"): Repetition(
-        Attempt.CHECK_CHANGED,
-        "In one run, a cluster client's retries outlasted the outage, but not on Redis. Other "
-        "clients slow such retries down, more so on pyredis, so they now use another cluster. The "
-        "six cases with a lock were exempted after an earlier failure.",
     ),
     ("switching", "4d855168"): Repetition(
         Attempt.UNCHANGED, "The source of one suite could not be downloaded."
