@@ -111,12 +111,12 @@ REPETITIONS = {
         "A test with `FakeRedis` needed 3.2 % more instructions than in the recorded commit, "
         "because the garbage collector ran in every test. A server now has fewer objects.",
     ),
-    ("slow-1", "ebff5582"): Repetition(
+    ("slow-1", "234b52ef"): Repetition(
         Attempt.CHECK_CHANGED,
         "A repair of Sentinel had shifted the timing of simulated runs, so some captions of the "
         "course were wrong. They were corrected, and one lesson's partition now ends earlier.",
     ),
-    ("slow-2", "4d855168"): Repetition(
+    ("slow-2", "234b52ef"): Repetition(
         Attempt.CHECK_CHANGED,
         "A repair of Sentinel had changed figures in the answers to the assignments. They were "
         "corrected.",
