@@ -89,7 +89,7 @@ def _by_files(source: local.LocalServer, program: local.Program, *options: str) 
 
 def transfers(sender: local.Program, receiver: local.Program) -> Iterator[tuple[str, bool]]:
     """Yield each way of transferring the data, and whether it arrived unchanged."""
-    updates = sender == local.PYREDIS  # Redis 8.8 does not propagate a VADD that replaces a vector
+    updates = sender == local.STAND_IN  # Redis 8.8 does not propagate a VADD that replaces a vector
     with (
         new_server(sender, *_OPTIONS, "--appendonly", "yes", "--appendfsync", "no") as source,
         new_server(receiver, *_OPTIONS) as target,
@@ -139,7 +139,7 @@ def recall(reference: local.Program, size: int, dimensions: int = 128) -> float:
         return "VALUES", dimensions, *values
 
     with (
-        new_server(local.PYREDIS) as ours,
+        new_server(local.STAND_IN) as ours,
         new_server(reference) as theirs,
         Client(ours.target, _TIMEOUT_S) as exact,
         Client(theirs.target, _TIMEOUT_S) as approximate,
@@ -166,8 +166,8 @@ def main(arguments: list[str] | None = None) -> int:
     redis = (options.reference or redis_server(VERSION),)
     is_kept = True
     for title, programs in {
-        "pyredis to Redis": (local.PYREDIS, redis),
-        "Redis to pyredis": (redis, local.PYREDIS),
+        "pyredis to Redis": (local.STAND_IN, redis),
+        "Redis to pyredis": (redis, local.STAND_IN),
     }.items():
         for how, is_equal in transfers(*programs):
             print(f"{'ok' if is_equal else 'FAILED':8}{title}: {how}", flush=True)

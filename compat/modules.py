@@ -91,7 +91,7 @@ def _stems(families: Sequence[str], column: int) -> list[str]:
 
 @contextlib.contextmanager
 def _serving() -> Iterator[int]:
-    with new_server(local.PYREDIS) as server:
+    with new_server(local.STAND_IN) as server:
         yield server.port
 
 

@@ -107,7 +107,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("--only", choices=PROGRAMS, action="append", help="may be repeated")
     parser.add_argument("--reference", action="store_true", help="run on redis-server instead")
     options = parser.parse_args(arguments)
-    command = reference_command() if options.reference else local.PYREDIS
+    command = reference_command() if options.reference else local.STAND_IN
     failed = []
     for name in options.only or PROGRAMS:
         program = PROGRAMS[name]

@@ -87,7 +87,7 @@ class Leader:
         self.request: Argv = [b""]  # the latest one
         self.clock = ManualClock()
         self.follow_time()
-        config = Config()
+        config = Config(stands_in=True)
         config.enable_debug_command = "yes"
         self.engine = Engine(config, self.clock, random.Random(seed), command_table())
         self.node = DataNode(self.engine)
@@ -312,7 +312,7 @@ class Follower:
     @classmethod
     def node(cls) -> Follower:
         """Start a pyredis server process."""
-        return cls("pyredis", local.PYREDIS, ours=True)
+        return cls("pyredis", local.STAND_IN, ours=True)
 
     def connect(self) -> None:
         """Close all connections and open new ones."""
@@ -391,7 +391,7 @@ class RaftLeader(Follower):
     has_stream = False
 
     def __init__(self) -> None:
-        super().__init__("pyredis with Raft", local.PYREDIS, ours=True)
+        super().__init__("pyredis with Raft", local.STAND_IN, ours=True)
 
     def _start(self, program: local.Program) -> None:
         lines = [f"{name} {value}" for name, value in OPTIONS.items()] + ["raft-log-max-size 4mb"]

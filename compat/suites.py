@@ -232,8 +232,8 @@ def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
         local.wait_until(lambda: members[1].info("replication")["master_link_status"] == "up")
         for port in _SENTINELS:
             sentinel = local.Member(local.NodeSpec(program, port, directives=monitors))
-            if program == local.PYREDIS:
-                sentinel.use(local.PYREDIS_SENTINEL)
+            if program == local.STAND_IN:
+                sentinel.use(local.STAND_IN_SENTINEL)
             else:
                 sentinel.command.append("--sentinel")
             cleanup.enter_context(sentinel)
@@ -262,14 +262,14 @@ def judge(
     Prints each case that is broken, flaky or unexplained.
     """
     reference = reference_outcomes(suite, protocol, kind, tests, fresh)
-    with serving(suite, kind, local.PYREDIS) as url:
+    with serving(suite, kind, local.STAND_IN) as url:
         ours = suite.outcomes(url, protocol, tests)
     (cache() / f"redis-py-{VERSION}-on-pyredis-{protocol}-{kind}.json").write_text(json.dumps(ours))
     # A file that only Redis cannot collect, for lack of a module, is no case.
     cases = [*ours, *(test for test in reference if "::" in test)]
     reasons = {test: reason_of(test, reference, ours) for test in cases}
     if broken := [test for test, reason in reasons.items() if reason == BROKEN]:
-        with serving(suite, kind, local.PYREDIS) as url:
+        with serving(suite, kind, local.STAND_IN) as url:
             again = suite.outcomes(url, protocol, broken)
         reasons |= {test: FLAKY for test in broken if reason_of(test, reference, again) == BOTH}
     for test, reason in reasons.items():

@@ -24,11 +24,15 @@ if TYPE_CHECKING:
 
 
 def main(
-    arguments: Sequence[str] | None = None, on_config: Callable[[Config], None] | None = None
+    arguments: Sequence[str] | None = None,
+    on_config: Callable[[Config], None] | None = None,
+    *,
+    stands_in: bool = False,
 ) -> int:
     """Run a server with redis-server's command-line arguments, and return the exit status.
 
-    ``on_config`` receives the configuration of a data server, before that opens its ports.
+    ``on_config`` receives the configuration of a data server, before that opens its ports. A
+    server that ``stands_in`` for Redis has the defaults of ``config/redis_values.py``.
     """
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server installs its own handler later
     if arguments is None:
@@ -37,7 +41,7 @@ def main(
     if "--sentinel" in words or "redis-sentinel" in os.path.basename(sys.argv[0]):
         from pyredis.sentinel.__main__ import main as run_sentinel
 
-        return run_sentinel(words)
+        return run_sentinel(words, stands_in=stands_in)
     with importing(freeze=True):
         from pyredis.commands.table import command_catalog
         from pyredis.server.data_node import DataServer
@@ -50,7 +54,7 @@ def main(
             on_config(config)
         return _program(config)
 
-    return launch(words, DataServer, choose)
+    return launch(words, DataServer, choose, stands_in=stands_in)
 
 
 def _program(config: Config) -> type[Program]:

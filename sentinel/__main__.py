@@ -13,7 +13,7 @@ from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
+def main(arguments: Sequence[str] | None = None, *, stands_in: bool = False) -> int:
     """Run a Sentinel with redis-sentinel's arguments. Return the exit status."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server takes it over when it is ready
     if arguments is None:
@@ -22,7 +22,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         from pyredis.sentinel.server.process import SentinelProcess
         from pyredis.server.launch import launch
 
-    return launch(sys.argv[1:] if arguments is None else arguments, SentinelProcess)
+    words = sys.argv[1:] if arguments is None else arguments
+    return launch(words, SentinelProcess, stands_in=stands_in)
 
 
 if __name__ == "__main__":

@@ -66,7 +66,7 @@ def main() -> int:
     add("--seeds", type=seed_range, default="1..10", help="A..B or a number (default: 1..10)")
     add("--jobs", type=int, default=4, help="workloads at a time (default: 4)")
     add("--itself", action="store_true", help="put Redis in the place of pyredis")
-    add("--program", type=shlex.split, default=local.PYREDIS, help="a server in place of pyredis")
+    add("--program", type=shlex.split, default=local.STAND_IN, help="a server in place of pyredis")
     add("-v", "--verbose", action="store_true", help="print all measures")
     options = parser.parse_args()
     reference = (redis_server(),)

@@ -73,7 +73,8 @@ class Plan:
 
 def prepare(plan: Plan, folder: Path) -> Deployment:
     """Return the deployment of a plan, not started yet, with the servers' files in ``folder``."""
-    programs = [local.PYREDIS if e == "pyredis" else (redis_server(),) for e in SIDES[plan.side]]
+    ours = local.STAND_IN if plan.extensions == "none" else local.PYREDIS
+    programs = [ours if e == "pyredis" else (redis_server(),) for e in SIDES[plan.side]]
     directives = [] if plan.extensions == "none" else [f"ha-extensions {plan.extensions}"]
     kind = CoordinatedDeployment if plan.side == "coordinated" else KINDS[plan.kind]
     deployment = kind(programs, directives)

@@ -140,7 +140,7 @@ def main(arguments: list[str] | None = None) -> int:
     if not paths:
         parser.error("the folder has no recordings")
     is_kept = True
-    with new_server(local.PYREDIS) as server, WireClient(server.port) as client:
+    with new_server(local.STAND_IN) as server, WireClient(server.port) as client:
         for path in paths:
             with lzma.open(path, "rt") as lines:
                 tallies = replay(client, lines)

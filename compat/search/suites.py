@@ -86,7 +86,7 @@ def run_redis_py(selection: str) -> Outcomes:
     suite = Suite.fetch()
     outcomes: Outcomes = {}
     for protocol, markers in _REDIS_PY_MARKERS.items():
-        with new_server(local.PYREDIS) as server:
+        with new_server(local.STAND_IN) as server:
             url = f"redis://localhost:{server.port}/0"
             arguments = ["--redis-mod-url", url, "-m", markers, "-k", selection]
             found = suite.outcomes(url, protocol, [*arguments, *_REDIS_PY_FILES])
@@ -97,7 +97,7 @@ def run_redis_py(selection: str) -> Outcomes:
 def run_library(library: Library, source: Path, selection: str) -> Outcomes:
     """Run the tests in a library's source against its published package."""
     python = library.python()
-    with tempfile.TemporaryDirectory() as folder, new_server(local.PYREDIS) as server:
+    with tempfile.TemporaryDirectory() as folder, new_server(local.STAND_IN) as server:
         # The package's own source is not copied, since redis-om's lacks a generated part.
         for part in ("tests", "schemas"):
             if (original := source / library.project / part).exists():

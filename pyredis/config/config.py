@@ -24,6 +24,7 @@ from pyredis.config.kinds import (
     decode,
     encode,
 )
+from pyredis.config.redis_values import REDIS_VALUES
 from pyredis.config.table import BY_NAME, TABLE, Directive, Mutability, Settings
 from pyredis.protocol.glob import compile_search
 from pyredis.protocol.quoting import split_args
@@ -50,6 +51,11 @@ __all__ = [
 Callback = Callable[[], None]
 
 _DEFAULTS = {row.attribute: row.default for row in TABLE}
+_REDIS_DEFAULTS = _DEFAULTS | {
+    row.attribute: row.kind.parse([REDIS_VALUES[row.name]], row.default)
+    for row in TABLE
+    if row.name in REDIS_VALUES
+}
 
 _NOT_WITH_RAFT = {
     "cluster-enabled": "the group is not sharded",
@@ -100,7 +106,8 @@ class Config(Settings):
 
     `directory` is the initial value of `dir`. `resolve_dir(base, path)` returns the absolute path
     for a new `dir`, or raises ConfigError if that is not a directory; the default joins the paths
-    without accessing the disk. `warn` is called with warnings for the log.
+    without accessing the disk. `warn` is called with warnings for the log. A server that
+    `stands_in` for Redis has the defaults of `redis_values.py`.
     """
 
     def __init__(
@@ -108,8 +115,11 @@ class Config(Settings):
         directory: str = "/",
         resolve_dir: Callable[[str, str], str] = _join,
         warn: Callable[[str], None] | None = None,
+        *,
+        stands_in: bool = False,
     ) -> None:
-        self.__dict__ = _DEFAULTS.copy()
+        self.__dict__ = (_REDIS_DEFAULTS if stands_in else _DEFAULTS).copy()
+        self.stands_in = stands_in
         self.dir = self.home = directory  # home: the working directory at startup
         # Repeatable directives that are not in the table:
         self.users: list[tuple[str, ...]] = []  # name, rules ...
@@ -132,6 +142,10 @@ class Config(Settings):
     def unsubscribe_all(self) -> None:
         """Forget all callbacks, when the server has stopped."""
         self._subscribers.clear()
+
+    def default_of(self, row: Directive) -> Any:
+        """Return the value that a directive has in this server unless it is set."""
+        return (_REDIS_DEFAULTS if self.stands_in else _DEFAULTS)[row.attribute]
 
     def show(self, name: str) -> str:
         """Return a directive's value as CONFIG GET prints it. Raises KeyError if unknown."""

@@ -453,17 +453,17 @@ def rewrite(
     elif present is not None:
         inherited = present.included.settings
     for row in TABLE:
-        value = getattr(config, row.attribute)
+        value, default = getattr(config, row.attribute), config.default_of(row)
         if present is not None and row.name in inherited:
             if value == getattr(present.config, row.attribute):
                 state.keep(row.name)
             else:
-                state.override(row.name, row.kind.overriding(row.name, value, row.default))
+                state.override(row.name, row.kind.overriding(row.name, value, default))
             continue
         absent = (row.name == "save" and is_sentinel) or (
             row.name == "replicaof" and config.cluster_enabled
         )
-        lines_wanted = [] if absent else row.kind.lines(row.name, value, row.default)
+        lines_wanted = [] if absent else row.kind.lines(row.name, value, default)
         state.set_directive(
             row.name, [Line(line, needed=needed or everything) for line, needed in lines_wanted]
         )
@@ -496,7 +496,8 @@ def rewrite_file(
     present = None
     included = Included()
     if any("include" in line and _words(line)[:1] == ["include"] for line in map(str.lower, lines)):
-        present = Loader(Config(config.home, config.resolve_dir), files, "", "", sentinel=True)
+        unset = Config(config.home, config.resolve_dir, stands_in=config.stands_in)
+        present = Loader(unset, files, "", "", sentinel=True)
         present.read(content)
         included = present.included
     written = users(included.users)

@@ -23,6 +23,7 @@ and removes their files. Any server can be pyredis, Redis or another compatible 
     layout.py     the configuration files of a deployment
     groups.py     running deployments: replication, Sentinel and Raft
     cluster.py    running clusters
+    stand_in.py   pyredis with Redis' defaults, as the program ``STAND_IN``
 """
 
 from pyredis.local.cluster import LocalCluster, Shard
@@ -38,6 +39,8 @@ from pyredis.local.layout import (
     PYREDIS_SENTINEL,
     REDIS,
     REDIS_SENTINEL,
+    STAND_IN,
+    STAND_IN_SENTINEL,
     NodeSpec,
     Program,
 )
@@ -53,6 +56,8 @@ __all__ = [
     "PYREDIS_SENTINEL",
     "REDIS",
     "REDIS_SENTINEL",
+    "STAND_IN",
+    "STAND_IN_SENTINEL",
     "ClientError",
     "LocalCluster",
     "LocalGroup",

@@ -24,6 +24,9 @@ Program = tuple[str, ...]
 
 PYREDIS: Final[Program] = python_command("-m", "pyredis")
 PYREDIS_SENTINEL: Final[Program] = python_command("-m", "pyredis.sentinel")
+STAND_IN: Final[Program] = python_command("-m", "pyredis.local.stand_in", "redis-server")
+"""pyredis in Redis' place: by default it fails over as Redis does, and loses what Redis loses."""
+STAND_IN_SENTINEL: Final[Program] = (*STAND_IN[:-1], "redis-sentinel")
 REDIS: Final[Program] = ("redis-server",)
 REDIS_SENTINEL: Final[Program] = ("redis-sentinel",)
 

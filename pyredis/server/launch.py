@@ -51,10 +51,13 @@ def launch(
     arguments: Sequence[str],
     program: type[Program],
     choose: Callable[[Config], type[Program]] | None = None,
+    *,
+    stands_in: bool = False,
 ) -> int:
     """Run ``program`` with these command-line arguments, and return the exit status.
 
-    ``choose``, if given, selects the program to run once the configuration is loaded.
+    ``choose``, if given, selects the program to run once the configuration is loaded. A program
+    that ``stands_in`` for Redis has the defaults of ``config/redis_values.py``.
     """
     flag = arguments[0] if arguments else ""
     if flag in ("-v", "--version"):
@@ -64,7 +67,7 @@ def launch(
         print(USAGE, end="")
         return 0
     try:
-        config, path = load_config(arguments, program)
+        config, path = load_config(arguments, program, stands_in=stands_in)
     except MissingConfigError as error:
         log = Log()
         log.role = program.starting_letter
@@ -90,10 +93,12 @@ def version_line() -> str:
 # Configuration
 
 
-def load_config(arguments: Sequence[str], program: type[Program]) -> tuple[Config, str | None]:
+def load_config(
+    arguments: Sequence[str], program: type[Program], *, stands_in: bool = False
+) -> tuple[Config, str | None]:
     """Return the configuration and its file's absolute path, if any. Raises FatalConfigError."""
     warnings: list[str] = []
-    config = Config(with_slashes(os.getcwd()), resolve_dir, warnings.append)
+    config = Config(with_slashes(os.getcwd()), resolve_dir, warnings.append, stands_in=stands_in)
     line = parse_command_line(arguments)
     try:
         path = assembly.load_config(

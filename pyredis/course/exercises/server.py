@@ -54,7 +54,7 @@ def main(arguments: Sequence[str]) -> int:
     print(f"Using {', '.join(rule.name for rule in rules)} from {path}", flush=True)
     own = _FatalReplacement(module, rules, lambda text: print(text, end="", flush=True))
     with own.installed():
-        return run_server(arguments[1:])
+        return run_server(arguments[1:], stands_in=True)
 
 
 if __name__ == "__main__":

@@ -58,7 +58,7 @@ class ContainerProcess:
         # These come last, so that they override the container's own.
         place = ["--port", str(host_port), "--bind", local.HOST, "--daemonize", "no"]
         self._server = local.Process(
-            [*local.PYREDIS, *map(self._mounts.translate, arguments), *place],
+            [*local.STAND_IN, *map(self._mounts.translate, arguments), *place],
             Target(local.HOST, host_port),
             folder,
             self.name,

@@ -63,10 +63,10 @@ HELP: Final = f"""\
 
 A command gets free ports unless you give --port, the variables of "up env" such
 as REDIS_URL, and pyredis as redis-server, redis-sentinel and redis-cli.
+Its group loses what Redis would lose, unless you give --keep or --production.
 
 For clients in a container or on another machine, add --host and --requirepass.
-With --production, a group has TLS, users, metrics, Prometheus and HAProxy, and the
-ha-extensions of deploy/. Otherwise a failover goes as it does on Redis.
+With --production, a group has TLS, users, metrics, Prometheus and HAProxy.
 Any directive of redis.conf applies to all data servers: --maxmemory 10mb.
 Ctrl-C ends a group, and leaves nothing behind. From a second terminal:
 
@@ -314,6 +314,8 @@ def _run(layout: Layout, options: argparse.Namespace) -> int:
             from pyredis.tools.up import terminal
 
     home = Path(options.home) if options.home else control.new_control_folder()
+    if options.command and not (keep or options.production):  # The data is only that of a test.
+        layout = layout.standing_in()
     if options.production:
         try:
             layout = production.secured(layout, keep or home)

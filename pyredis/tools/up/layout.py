@@ -19,7 +19,17 @@ from typing import Final, NamedTuple
 
 from pyredis.base.system.sockets import allow_rebind
 from pyredis.config.kinds import quoted
-from pyredis.local import GROUP_NAME, HOST, PYREDIS, PYREDIS_SENTINEL, NodeSpec, Program, layout
+from pyredis.local import (
+    GROUP_NAME,
+    HOST,
+    PYREDIS,
+    PYREDIS_SENTINEL,
+    STAND_IN,
+    STAND_IN_SENTINEL,
+    NodeSpec,
+    Program,
+    layout,
+)
 from pyredis.local.addresses import ANY_ADDRESS, is_forwarded, is_ip, is_loopback, is_own, resolve
 from pyredis.local.ports import SENTINEL_PORT_OFFSET, can_bind
 from pyredis.protocol.client.blocking import Target, is_listening
@@ -217,6 +227,12 @@ class Layout(NamedTuple):
             n._replace(directives=n.directives + monitoring, login=login) for n in self.sentinels
         )
         return self._replace(nodes=(*servers, *sentinels))
+
+    def standing_in(self) -> Layout:
+        """Return a copy in which pyredis has Redis' defaults, and so loses what Redis loses."""
+        stand_ins = {PYREDIS: STAND_IN, PYREDIS_SENTINEL: STAND_IN_SENTINEL}
+        nodes = (n._replace(program=stand_ins.get(n.program, n.program)) for n in self.nodes)
+        return self._replace(nodes=tuple(nodes))
 
     def served_by(self, program: Program) -> Layout:
         """Return a copy whose data servers run ``program``, a redis-server compatible binary."""

@@ -22,6 +22,7 @@ from pyredis.__main__ import main as run_server
 from pyredis.base.system.console import ignore_locale
 from pyredis.base.system.interpreter import child_module_path, python_command
 from pyredis.protocol.client.blocking import Target, is_listening
+from pyredis.sentinel.__main__ import main as run_sentinel
 from pyredis.tools import cli
 from pyredis.tools.up import control
 
@@ -62,6 +63,8 @@ def main() -> int:
     home = Path(os.environ[control.HOME_VARIABLE])
     if name == "redis-server":
         return _serve(home, arguments)
+    if name == "redis-sentinel":
+        return run_sentinel(arguments, stands_in=True)
     if name == "redis-cli":
         # Scripts give Redis hardly any time to start, and Python needs longer.
         while _is_server_starting(home):
@@ -82,7 +85,7 @@ def _serve(home: Path, arguments: list[str]) -> int:
     if "--sentinel" in arguments:  # A Sentinel does not call ``on_config``.
         starting.unlink(missing_ok=True)
     try:
-        return run_server(arguments, on_config)
+        return run_server(arguments, on_config, stands_in=True)
     finally:
         starting.unlink(missing_ok=True)
 

@@ -51,7 +51,7 @@ ACL_FILES = [
 def test_acl_files_are_read_alike(stack: ExitStack, reference_server: str, tmp_path: Path) -> None:
     path = tmp_path / "users.acl"
     path.touch()
-    programs = (reference_server,), local.PYREDIS
+    programs = (reference_server,), local.STAND_IN
     clients = [connect(stack, program, "--aclfile", str(path)) for program in programs]
     for text in ACL_FILES:
         path.write_bytes(text.encode())
@@ -141,7 +141,7 @@ def test_the_warning_without_a_password(
     stack: ExitStack, reference_server: str, options: str
 ) -> None:
     found = []
-    for program in ((reference_server,), local.PYREDIS):
+    for program in ((reference_server,), local.STAND_IN):
         server = start(stack, program, *options.split()).server
         found.append(re.findall("WARNING: Redis does not.*", server.log_tail(99)))
     assert found[1] == found[0]

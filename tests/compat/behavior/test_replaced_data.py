@@ -71,7 +71,7 @@ def test_clients_learn_that_a_command_replaced_the_data(
         assert server.admin(*command.split()) == b"OK"
         return server.observations()
 
-    assert observe(local.PYREDIS) == observe((reference_server,))
+    assert observe(local.STAND_IN) == observe((reference_server,))
 
 
 @pytest.mark.parametrize("diskless_load", ["disabled", "swapdb"])
@@ -87,4 +87,4 @@ def test_clients_learn_that_a_full_sync_replaced_the_data(
         replica.wait_for_info(b"master_link_status:up")
         return replica.observations()
 
-    assert observe(local.PYREDIS) == observe((reference_server,))
+    assert observe(local.STAND_IN) == observe((reference_server,))
