@@ -305,8 +305,7 @@ def check_data(cluster: Cluster) -> None:
     """Reconcile the loaded keys with the slot table (``verifyClusterConfigWithData``).
 
     A primary claims unassigned slots in which it has keys. Those in another node's slot are
-    deleted. With ``keep-keys`` the slot is marked IMPORTING instead, so that tools move them. The
-    copy that an atomic migration has left is deleted in any case.
+    deleted, and so is the copy that an atomic migration has left.
     """
     myself = cluster.myself
     if myself.is_replica:
@@ -321,18 +320,16 @@ def check_data(cluster: Cluster) -> None:
             f"I have keys for unassigned slots {slots.describe(unowned)}. Taking responsibility.",
         )
         cluster.assign(unowned, myself)
-    for slot in slots.members(foreign & ~unowned):
-        owner = cluster.table.owners[slot]
-        assert owner is not None
-        is_kept = "keep-keys" in cluster.settings.ha_extensions
+    stale = foreign & ~unowned
+    for extension in cluster.extensions:
+        stale = extension.on_loaded(stale)
+    for slot in slots.members(stale):
         cluster.log(
             "warning",
             f"Slot {slot} belongs to another node, although some of its keys are here. "
-            + ("Setting it to importing state." if is_kept else "Deleting keys in the slot."),
+            "Deleting keys in the slot.",
         )
-        if is_kept:
-            cluster.importing[slot] = owner
-    if stale := foreign & ~unowned & ~slots.of(cluster.importing):
+    if stale:
         cluster.actions.append(DropKeys(stale))
     if foreign:
         cluster.changed(is_urgent=True)

@@ -15,9 +15,8 @@ resharding that claim can be early, late or second-hand, and the keys exist nowh
    routing, but the slots are *unconfirmed* until their owner sends its own claim.
 4. A replica would inherit a slot that its primary has released, and win it back with its new epoch.
    It leaves such slots out.
-
-**The price:** a node that finds keys of another node's slot in its files keeps them too, and marks
-the slot IMPORTING. They may be outdated, if it had deleted them and then crashed before it saved.
+5. A primary finds keys of another node's slot in its files. The slot is unconfirmed, as in case 3:
+   the keys may be older than a finished move, so they go as soon as the owner claims it.
 """
 
 from __future__ import annotations
@@ -48,6 +47,8 @@ class KeepKeys(Extension):
         self._claim_epoch = 0  # of the claim that is being applied
         self._sources: dict[int, KnownNode] = {}  # by slot, of the imports that we have begun
         self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
+        self._importing = 0  # the slots that were IMPORTING when we last looked
+        self._doubtful = 0  # MIGRATING slots whose keys, from a snapshot, may all have left since
         self._last_claims: dict[KnownNode, int] = {}  # the slots in each node's last claim
         self._unannounced = 0  # the imported slots that we have never heard their source claim
 
@@ -101,8 +102,9 @@ class KeepKeys(Extension):
         if lost and lost == myself.shard.slots and claimant.is_successor_of(myself.shard):
             self.unconfirmed = 0
             return lost
-        self._mark_unfinished_migrations(claimant, lost)
+        self._mark_unfinished_migrations(claimant, lost & ~self._doubtful)
         if is_first_hand:
+            self._end_doubt(claimant)
             # A delayed, older header confirms nothing.
             if self.unconfirmed and self._claim_epoch >= claimant.config_epoch:
                 lost |= self._confirm(claimant)
@@ -113,6 +115,25 @@ class KeepKeys(Extension):
             self.unconfirmed |= lost
             heartbeats.ping(cluster, claimant)  # its PONG will carry its own claim
         return 0
+
+    def on_loaded(self, foreign: int) -> int:
+        """Case 5: keep all loaded keys until the owners of their slots have been heard."""
+        cluster = self.cluster
+        if foreign:
+            text = slots.describe(foreign)
+            cluster.log("warning", f"The keys of slots {text} go when their owner claims them")
+        self.unconfirmed = foreign
+        self._unconfirmed_epoch = cluster.myself.config_epoch
+        # A target that has claimed its slot while we were down has finished the move.
+        self._doubtful = 0 if cluster.settings.appendonly else slots.of(cluster.migrating)
+        return 0
+
+    def _end_doubt(self, claimant: KnownNode) -> None:
+        """Note that a move to ``claimant`` was unfinished at our start, unless it claims now."""
+        for slot in slots.members(self._doubtful):
+            target = self.cluster.migrating.get(slot)
+            if target is None or target is claimant or claimant.is_successor_of(target):
+                self._doubtful &= ~(1 << slot)
 
     def _mark_unfinished_migrations(self, claimant: KnownNode, lost: int) -> None:
         """Case 1: mark a slot IMPORTING if its target has claimed it while it has keys here."""
@@ -157,6 +178,10 @@ class KeepKeys(Extension):
             for slot in slots.members(gained & slots.of(self._sources)):
                 self._note_import(slot, self._sources[slot])
         self._sources.update(cluster.importing)
+        importing = slots.of(cluster.importing)
+        if importing & ~self._importing and cluster.settings.appendonly:
+            cluster.save(is_urgent=True)  # After a power cut, only the mark keeps their keys.
+        self._importing = importing
         self._slots = myself.slots
         if self.unconfirmed:
             self.unconfirmed &= ~myself.shard.slots

@@ -58,6 +58,10 @@ class Extension:
         """Return those of the slots just ``lost`` to ``claimant`` whose keys may be deleted."""
         return lost
 
+    def on_loaded(self, foreign: int) -> int:
+        """Return those ``foreign`` slots whose keys this primary may delete at its start."""
+        return foreign
+
     def may_follow(self, primary: KnownNode) -> bool:
         """Return whether this node, whose shard has no slots left, may copy ``primary``."""
         return True

@@ -93,10 +93,10 @@ def test_a_file_without_myself_is_rejected(text: str) -> None:
         load(text)
 
 
-def loaded_with_keys(slot: int, *extensions: str) -> Cluster:
+def loaded_with_keys(slot: int) -> Cluster:
     """Return a node that has started with keys in a slot. The slots of B are unassigned."""
     cluster = load(REDIS_7_0)
-    cluster.settings.ha_extensions = frozenset(extensions)
+    cluster.extensions.clear()
     cluster.assign(cluster.nodes[B].slots, None)
     cluster.server.keys = 1 << 3 | 1 << slot  # type: ignore[attr-defined]
     check_data(cluster)
@@ -112,13 +112,6 @@ def test_loaded_keys_of_a_foreign_slot_are_deleted() -> None:
     cluster = loaded_with_keys(12_000)
     assert DropKeys(1 << 12_000) in cluster.actions
     assert 12_000 not in cluster.importing
-
-
-def test_with_keep_keys_loaded_keys_open_a_foreign_slot() -> None:
-    cluster = loaded_with_keys(12_000, "keep-keys")
-    assert DropKeys not in map(type, cluster.actions)
-    assert cluster.importing[12_000] is cluster.nodes[C], "a migration may have been interrupted"
-    assert 3 not in cluster.importing
 
 
 @pytest.mark.parametrize("address", ["1@26203,,tls-port=2", "2@26203,,tcp-port=1"])

@@ -235,19 +235,14 @@ end 8s
 
 
 @pytest.mark.slow
-def test_a_source_that_has_forgotten_its_task_may_keep_the_keys_of_an_old_snapshot() -> None:
-    crash = "when a1 enters stream-eof kill a1\nexpect a1: CLUSTER NODES contains [0-<-"
-    outcome = run(OLD_SNAPSHOT + crash)
-    assert outcome.succeeded, outcome.violations[0]
-
-
-@pytest.mark.slow
-def test_a_source_that_has_completed_its_task_must_not_keep_them(
-    monkeypatch: pytest.MonkeyPatch,
+@pytest.mark.parametrize("crash", ["", "when a1 enters stream-eof kill a1"])
+def test_a_source_must_not_keep_the_keys_of_an_old_snapshot(
+    crash: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    assert run(OLD_SNAPSHOT).succeeded
+    assert run(OLD_SNAPSHOT + crash).succeeded
     monkeypatch.setattr(Cluster, "set_transit", lambda cluster, slots: None)
-    assert "a1 keeps ledger:" in violation(run(OLD_SNAPSHOT), "trimmed")
+    monkeypatch.setattr(KeepKeys, "on_loaded", lambda extension, foreign: 0)
+    assert "a1 keeps ledger:" in violation(run(OLD_SNAPSHOT + crash), "trimmed")
 
 
 @pytest.mark.slow

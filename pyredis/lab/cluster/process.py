@@ -57,8 +57,8 @@ class SimClusterNode(SimDataNode):
     def discards_at_start(self, key: bytes) -> bool:
         """Return whether this primary has neither the key's slot nor a mark that it imports it.
 
-        As in Redis, that mark is not synced at once, so a power cut can lose it. The copy that an
-        atomic move leaves is discarded in any case.
+        As in Redis, that mark is not synced at once, so a power cut can lose it. ``keep-keys``
+        discards such keys only later. The copy that an atomic move leaves goes in any case.
         """
         cluster, slot = self.cluster, slot_of(key)
         if self.engine.ks.in_hidden_slot(key):

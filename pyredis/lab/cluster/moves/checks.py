@@ -9,9 +9,7 @@
 An interrupted move by keys may leave keys behind, so ``trimmed`` ignores the slots that an operator
 has named in CLUSTER SETSLOT. The extension ``keep-keys`` holds the keys of a lost slot until the
 new owner's own claim arrives. Every heartbeat has that claim, so in a cluster without faults the
-wait must end within the bound of ``one-owner`` (``liveness.py``). A source whose task has ended
-during the handoff may not learn that its keys were only a copy. If a later start loads them from
-old files, ``keep-keys`` marks their slot IMPORTING, and they may stay.
+wait must end within the bound of ``one-owner`` (``liveness.py``).
 
 It also tolerates one weakness of Redis. A replica of the source learns of a task from its primary's
 stream. If it is promoted while it knows of no running attempt, it keeps the keys of slots that have
@@ -73,7 +71,6 @@ class MoveChecks:
         self._untold: defaultdict[str, int] = defaultdict(int)  # by shard: the exempt slots
         self._handed_off: dict[tuple[str, str], _Contents] = {}  # by task and source: the latest
         self._waiting_since_us: dict[str, int] = {}  # by node: when it got unconfirmed slots
-        self._unfinished: defaultdict[str, int] = defaultdict(int)  # by source: handed-off slots
 
     def on_decision(self, node: SimClusterNode, decision: Decision) -> None:
         """Handle a decision at the moment when a node makes it."""
@@ -93,9 +90,6 @@ class MoveChecks:
             case HandoffStarted():
                 contents = _contents(node, slots.parse(decision.slots))
                 self._handed_off[decision.task_id, decision.source_id] = contents
-                self._unfinished[node.name] |= slots.parse(decision.slots)
-            case MigrationCompleted(operation="migrate"):
-                self._unfinished[node.name] &= ~slots.parse(decision.slots)
             case MigrationCompleted(operation="import"):
                 self._check_handoff(node, decision)
 
@@ -139,9 +133,7 @@ class MoveChecks:
             used = myself.slots | (task.slots if task is not None and task.is_running else 0)
             unconfirmed = _unconfirmed(node) & moved
             self._check_wait(node, unconfirmed)
-            unfinished = self._unfinished[node.name] if uses("keep-keys", node) else 0
-            reloaded = unfinished & slots.of(node.cluster.importing)
-            exempt = used | self._untold[myself.shard_id] | unconfirmed | reloaded
+            exempt = used | self._untold[myself.shard_id] | unconfirmed
             if stale := _contents(node, slots.without(moved, exempt)):
                 key = _show(min(stale))
                 self._run.fail("trimmed", f"{node.name} keeps {key}, but does not own its slot")
