@@ -9,24 +9,11 @@ from pathlib import Path
 
 from bench import report
 from bench.cpu import measure, replay, sweep
-from bench.sections import (
-    aof,
-    datasets,
-    eviction,
-    idle,
-    long_commands,
-    migration,
-    pauses,
-    startup,
-    throughput,
-)
+from bench.sections import datasets, migration, pauses
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
 from pyredis.protocol.client.blocking import ResponseError
 
-SECTIONS = (
-    *("programs", "cpu", "settings", "commands", "throughput", "memory", "datasets"),
-    *("aof", "eviction", "long", "pauses", "migration", "idle", "startup"),
-)
+SECTIONS = ("programs", "cpu", "settings", "commands", "memory", "datasets", "pauses", "migration")
 
 
 def arguments() -> argparse.Namespace:
@@ -72,30 +59,15 @@ def tables(
         yield measure.settings_table(plan)
     if "commands" in wanted:
         yield sweep.summary_table(sweep.costs(plan))
-    if "throughput" in wanted:
-        yield from throughput.tables(plan)
     if "memory" in wanted:
         yield datasets.memory_table(targets, 50_000 if options.quick else 500_000, core)
     if "datasets" in wanted:
         yield from datasets.tables(targets, few_rounds, options.quick, core)
-    if "aof" in wanted:
-        yield aof.table(targets, few_rounds, 200_000 if options.quick else 1_000_000, core)
-    if "eviction" in wanted:
-        yield eviction.table(targets, scale, core)
-        yield eviction.mixed_table(targets, core)
-    if "long" in wanted:
-        yield long_commands.table(targets, options.rounds, scale, core)
     if "pauses" in wanted:
         yield pauses.table(targets, 200_000 if options.quick else 1_000_000, core)
     if "migration" in wanted:
         keys = 50_000 if options.quick else 200_000
         yield migration.table(targets, options.rounds, keys, {core, load_core})
-    if "idle" in wanted:
-        yield idle.table(3.0 if options.quick else 10.0)
-    if "startup" in wanted:
-        yield startup.table(targets, 3 if options.quick else 7, core)
-        yield startup.wrapper_table(targets[1], 3 if options.quick else 7, core)
-        yield startup.cpu_table(targets[1], 3 if options.quick else 7, core)
 
 
 def main() -> int:

@@ -1,0 +1,151 @@
+"""Commands on large values, and scripts. ``bench.cpu`` has every command on small values."""
+
+from collections.abc import Callable
+from contextlib import ExitStack
+from functools import partial
+from typing import Any, Final
+
+from bench.cpu.load import Clients
+from bench.features.frame import Cost, Run, Sender, row
+from bench.features.inputs import filled, names
+from bench.servers import Server
+
+Setup = Callable[[Run, int], list[list[Any]]]
+
+
+def _list(run: Run, size: int) -> list[list[Any]]:
+    return filled("RPUSH a", run.rng.choices(range(1_000_000), k=size))
+
+
+def _hash(run: Run, size: int) -> list[list[Any]]:
+    return filled("HSET a", names(run.rng, 2 * size), 2)
+
+
+def _sets(run: Run, size: int) -> list[list[Any]]:
+    members = names(run.rng, 2 * size)
+    return [each for key in "ab" for each in filled(f"SADD {key}", run.rng.sample(members, size))]
+
+
+def _sorted_set(run: Run, size: int) -> list[list[Any]]:
+    pairs = [(run.rng.random(), name) for name in names(run.rng, size)]
+    return filled("ZADD a", [word for pair in pairs for word in pair], 2)
+
+
+def _stream(run: Run, size: int) -> list[list[Any]]:
+    entries = [["XADD", "a", "*", "user", name, "event", "login"] for name in names(run.rng, size)]
+    return [*entries, "XGROUP CREATE a g 0".split(), "XREADGROUP GROUP g c STREAMS a >".split()]
+
+
+def _places(run: Run, size: int) -> list[list[Any]]:
+    uniform = run.rng.uniform
+    places = [(uniform(13, 14), uniform(52, 53), name) for name in names(run.rng, size)]
+    return filled("GEOADD a", [word for place in places for word in place], 3)
+
+
+def _bitmaps(run: Run, size: int) -> list[list[Any]]:
+    zeros = ["SET", "zeros", bytes(size)]
+    return [zeros, *(["SET", key, run.rng.randbytes(size)] for key in "ab")]
+
+
+def _counters(run: Run, size: int) -> list[list[Any]]:
+    return [each for key in "abc" for each in filled(f"PFADD {key}", names(run.rng, size))]
+
+
+def _keys(run: Run, size: int) -> list[list[Any]]:
+    return filled("MSET", names(run.rng, 2 * size), 2)
+
+
+_ELEMENTS: Final = (1000, 100_000)
+_BYTES: Final = (10_000, 10_000_000)
+_REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
+    # the input, how it is made, its sizes, and commands; HALF is half of the size
+    (
+        "a list of {}",
+        _list,
+        _ELEMENTS,
+        ["LRANGE a HALF HALF+9", "LPOS a none", "SORT a", "DUMP a"],
+    ),
+    ("a hash of {}", _hash, _ELEMENTS, ["HGETALL a", "MEMORY USAGE a SAMPLES 0"]),
+    ("sets of {}", _sets, _ELEMENTS, ["SINTER a b", "SUNIONSTORE c a b"]),
+    ("a sorted set of {}", _sorted_set, _ELEMENTS, ["ZRANGEBYSCORE a 0 1", "ZUNIONSTORE c 2 a a"]),
+    (
+        "a stream of {}",
+        _stream,
+        (500, 20_000),
+        [
+            "XRANGE a - +",
+            "XAUTOCLAIM a g d 0 0 COUNT HALF",
+            "XREADGROUP GROUP g d COUNT 10 CLAIM 9999999 STREAMS a >",
+        ],
+    ),
+    ("{} places", _places, _ELEMENTS, ["GEOSEARCH a FROMLONLAT 13.5 52.5 BYRADIUS 20 km ASC"]),
+    ("{} bytes", _bitmaps, _BYTES, ["BITCOUNT a", "BITOP XOR c a b", "BITPOS zeros 1", "GET a"]),
+    ("3 counters of {}", _counters, (100, 20_000), ["PFCOUNT a b c", "PFMERGE d a b c"]),
+    ("{} keys", _keys, _ELEMENTS, ["KEYS m0*"]),
+]
+
+
+def _repeat(setup: Setup, command: str, run: Run, size: int) -> Cost:
+    half = {"HALF": size // 2 or 1, "HALF+9": size // 2 + 9}
+    request = [half.get(word, word) for word in command.split()]
+    return run.commands([request], setup(run, size))
+
+
+for _input, _setup, _sizes, _commands in _REPEATABLE:
+    for _command in _commands:
+        _name = " ".join(word for word in _command.split()[:2] if word.isupper())
+        row(f"{_name}, {_input}", *_sizes)(partial(_repeat, _setup, _command))
+
+
+@row("RESTORE, a list of {}", *_ELEMENTS)
+def restore(run: Run, size: int) -> Cost:
+    with run.servers(_list(run, size)) as (ours, _):
+        payload = ours.call("DUMP", "a")
+    return run.commands([["RESTORE", "a", 0, payload, "REPLACE"]])
+
+
+@row("PFADD of 1 new element, {} times", 100, 10_000)
+def pfadd_one(run: Run, size: int) -> Cost:
+    requests = [["PFADD", "a", name] for name in names(run.rng, size)]
+    return run.commands(requests, before=[["DEL", "a"]])
+
+
+@row("PFADD of {} new elements", 1000, 100_000)
+def pfadd_many(run: Run, size: int) -> Cost:
+    return run.commands(filled("PFADD a", names(run.rng, size)), before=[["DEL", "a"]])
+
+
+@row("BITFIELD of {} operations", 10, 1000)
+def bitfield(run: Run, size: int) -> Cost:
+    operations = [("INCRBY", "u8", 8 * run.rng.randrange(10_000), 1) for _ in range(size)]
+    return run.commands([["BITFIELD", "a", *(word for each in operations for word in each)]])
+
+
+@row("PUBLISH, 100 times to {} subscribers", 5, 500)
+def publish(run: Run, size: int) -> Cost:
+    def sender(server: Server) -> Sender:
+        stack.enter_context(Clients(server.target, size, [("SUBSCRIBE", "news")]))
+        return Sender(server, stack.enter_context(Clients(server.target, 1)), requests)
+
+    requests = [["PUBLISH", "news", name] for name in names(run.rng, 100)]
+    with run.servers() as servers, ExitStack() as stack:
+        return run.best(*map(sender, servers))
+
+
+_LOOPS: Final = {
+    "bit": "x = bit.bxor(bit.band(x + i, 0xffff), bit.lshift(i, 3))",
+    "struct": "x = struct.unpack('>I4', struct.pack('>I4H', i, 7))",
+    "math.random": "x = x + math.random(100)",
+    "cjson": "x = cjson.decode(cjson.encode({id = i, name = 'Ada', tags = {'a', 'b'}})).id",
+    "cmsgpack": "x = cmsgpack.unpack(cmsgpack.pack({id = i, name = 'Ada', tags = {'a', 'b'}})).id",
+    "redis.call": "x = redis.call('INCR', KEYS[1])",
+}
+
+
+def _loop(body: str, run: Run, size: int) -> Cost:
+    script = f"local x = {run.rng.randrange(1000)} for i = 1, {size} do {body} end return x"
+    return run.commands([["EVAL", script, 1, "a"]])
+
+
+for _name, _body in _LOOPS.items():
+    row(f"Lua's {_name}, a loop of {{}}", 100, 10_000)(partial(_loop, _body))
