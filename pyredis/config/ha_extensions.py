@@ -1,6 +1,6 @@
-"""The directive ``ha-extensions``, which selects optional changes to Redis' failover algorithms.
+"""The directive ``ha-extensions``, which selects changes to Redis' failover algorithms.
 
-With ``none``, the default, Sentinel and the cluster run Redis' algorithms as they are. An
+The default is ``all``. With ``none``, Sentinel and the cluster run Redis' algorithms unchanged. An
 *extension* changes them for one situation in which Redis loses data or stays down. Every process
 accepts every name and uses those of its own kind, so that one value serves a whole group.
 """

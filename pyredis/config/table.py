@@ -18,6 +18,7 @@ from typing import Any, Literal, NamedTuple, TypedDict, Unpack, get_args
 
 from pyredis.base.log_levels import LogThreshold
 from pyredis.config import checks as check
+from pyredis.config.ha_extensions import ALL as ALL_EXTENSIONS
 from pyredis.config.ha_extensions import ExtensionName, Extensions
 from pyredis.config.kinds import (
     INT_MAX,
@@ -495,7 +496,7 @@ class Settings:
     repl_backlog_ttl: int = number(3600, 0, LONG_MAX)
     ha_extensions: frozenset[ExtensionName] = special(
         Extensions(),
-        frozenset(),
+        ALL_EXTENSIONS,
         note="Changes to Redis' failover algorithms: none, all, or names with commas.",
     )
     ha_data_wait: int = number(  # see replication/copies.py

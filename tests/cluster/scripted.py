@@ -4,7 +4,7 @@
     node.replica_a1.take_over(NEXT_EPOCH)
     assert node("GET", KEY_A) == node.replica_a1.moved(0)
 
-The node is built as the server builds it, with the default settings. A test reaches it only from
+The node is built as the server builds it, with Redis' own defaults. A test reaches it only from
 outside: through clients, packets, its replication link and its disk. The members are those of
 ``rig.py``. A peer answers pings, and otherwise does only what the test says.
 """
@@ -247,7 +247,7 @@ class Node:
         return "".join(lines) + f"vars currentEpoch {rig.CURRENT_EPOCH} lastVoteEpoch 0\n"
 
     def _start(self) -> None:
-        config = Config()
+        config = Config(stands_in=True)
         config.cluster_enabled = True
         config.set([(name.replace("_", "-"), str(value)) for name, value in self._settings.items()])
         ports = Ports(self.clock, Random(1), self.disk, ManualChildren(auto=True), MemoryFiles())

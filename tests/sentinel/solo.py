@@ -1,8 +1,8 @@
 """One whole Sentinel among scripted servers and peers, observed only from the outside.
 
-The Sentinel is built from a configuration file, as in a real process. A test changes what the
-others answer, lets time pass, and looks at the commands that they have received, the notifications,
-the replies to a client, and the file.
+The Sentinel is built from a configuration file, as in a real process. It runs Redis' rules, unless
+the file selects extensions. A test changes what the others answer, lets time pass, and looks at the
+commands that they have received, the notifications, the replies to a client, and the file.
 
 Replies take no time, and the timer ticks exactly every ``TICK_MS``. So all times are exact: a limit
 that must be *exceeded* shows as that limit plus one tick.
@@ -243,7 +243,7 @@ class Solo:
         """Start a new Sentinel from the file, as after a crash."""
         self.links.clear()
         kind = SentinelKind(self.shell)
-        config = Config("/")
+        config = Config("/", stands_in=True)
         path = load_config(kind, config, self.shell, CommandLine(path="/sentinel.conf"))
         ports = Ports(
             self.clock, self.dice, disk=None, children=None, files=self.shell, config_path=path

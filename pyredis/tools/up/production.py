@@ -58,11 +58,6 @@ _SERVER_DIRECTIVES: Final = (
     "maxmemory-policy volatile-lru",  # a key without a TTL, such as a queue, is never evicted
     "tcp-keepalive 60",
 )
-EXTENSIONS: Final = {
-    "sentinel": "addresses,best-copy,early-demotion",
-    "cluster": "addresses,full-disk,keep-keys,open-slots",
-}
-"""The value of ``ha-extensions`` for each kind of group, as in ``deploy/conf/``."""
 _LIBRARIES: Final = {"trustme": "trustme", "prometheus_client": "prometheus-client"}
 
 
@@ -84,8 +79,6 @@ def secured(layout: Layout, folder: Path) -> Layout:
 
     def secure(node: NodeSpec) -> NodeSpec:
         lines = [*_tls(node, folder)]
-        if layout.kind in EXTENSIONS:
-            lines.append(f"ha-extensions {EXTENSIONS[layout.kind]}")
         # What the user has set for the servers comes last. Sentinel must know its group first.
         if node.is_sentinel:
             lines += (*node.directives, *_for_sentinel(layout.group_name, passwords))
