@@ -8,6 +8,7 @@ from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from pyredis.base.system import files
+from pyredis.base.system.text import read_text
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError
@@ -54,8 +55,7 @@ class NodesFile:
             self._lock = files.FileLock(self.path)
         except BlockingIOError:
             raise InUseError(self.path) from None
-        with open(self.path, encoding="utf-8", errors="surrogateescape") as file:
-            return file.read()
+        return read_text(self.path, "surrogateescape")
 
     def close(self) -> None:
         """Release the lock, after a successful ``open``."""
@@ -205,7 +205,7 @@ class ClusterServer(DataServer):
                 "each node a cluster-config-file of its own."
             ) from error
         except OSError as error:
-            reason = f"Can't open {path} in order to acquire a lock: {error.strerror}"
+            reason = f"Can't lock and read {path}: {error.strerror}"
             raise StartError(reason) from error
         self._is_new = not text
         return text

@@ -13,6 +13,7 @@ from importlib.resources import files
 from pathlib import Path
 from typing import Literal, TypeAlias, TypedDict
 
+from pyredis.base.system.text import files_in, has_suffix, read_text
 from pyredis.course.document import CourseError, Document, parse_document
 
 Kind: TypeAlias = Literal["lesson", "pitfall"]
@@ -36,7 +37,7 @@ def find(kind: Kind, name: str) -> Document:
 
     Raises CourseError.
     """
-    if name.endswith(".md"):
+    if has_suffix(name, ".md"):
         return _read(Path(name), name)
     for number, (each, path) in enumerate(_paths(kind), 1):
         if name in (str(number), each):
@@ -84,14 +85,12 @@ def _paths(kind: Kind) -> list[tuple[str, Path]]:
     roots = [Path(__file__).parent]
     if own_course := os.environ.get("PYREDIS_COURSE"):
         roots.append(Path(own_course))
-    paths = (path for root in roots for path in sorted(Path(root, f"{kind}s").glob("*.md")))
+    paths = (path for root in roots for path in files_in(Path(root, f"{kind}s"), ".md"))
     return [(re.sub(r"^\d+-", "", path.stem), path) for path in paths]
 
 
 def _read(path: Path, name: str) -> Document:
     try:
-        return parse_document(path.read_text("utf-8-sig"), name)
+        return parse_document(read_text(path), name)
     except OSError as error:
         raise CourseError(f"cannot read {path}: {error.strerror}") from error
-    except UnicodeDecodeError as error:
-        raise CourseError(f"{path}: not valid UTF-8") from error

@@ -28,6 +28,15 @@ _ARGUMENT = re.compile(
     """,
     re.VERBOSE | re.DOTALL,
 )
+_LINE = re.compile(
+    rb"""( [ \t]*+ \# [^\r\n]*+                  # a comment, in which quotes mean nothing
+    | (?: [^\r\n"']++
+        | " (?: [^"\\\n]++ | \\.? )*+ "?
+        | ' (?: [^'\\\n]++ | \\'? )*+ '? )*+
+    ) (?: \r\n? | \n | \Z )
+    """,
+    re.VERBOSE,
+)
 _NEEDS_GRAMMAR = re.compile(rb"[\"'\v\f]")
 _ESCAPE = re.compile(rb"\\(?:x([0-9a-fA-F]{2})|(.))", re.DOTALL)
 _CONTROL = {b"n": b"\n", b"r": b"\r", b"t": b"\t", b"b": b"\b", b"a": b"\a"}
@@ -62,6 +71,13 @@ def split_args(line: bytes) -> list[bytes]:
         args.append(plain)
         position = found.end()
     return args
+
+
+def split_lines(text: bytes) -> list[bytes]:
+    """Split a text at LF, CRLF and CR. Between quotes, a CR is part of the value."""
+    if text.count(b"\r") == text.count(b"\r\n"):
+        return text.splitlines()
+    return [found[1] for found in _LINE.finditer(text) if found[0]]
 
 
 def _quoted_byte(byte: int) -> bytes:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 
 from pyredis.base.system import NAME, UNAVAILABLE_DIRECTIVES, processes
 from pyredis.base.system.files import with_slashes
+from pyredis.base.system.text import read_utf8
 from pyredis.base.version import REDIS_VERSION, VERSION
 from pyredis.config.config import Config
 from pyredis.config.file import (
@@ -102,7 +103,12 @@ def load_config(
     line = parse_command_line(arguments)
     try:
         path = assembly.load_config(
-            program.kind, config, DiskFiles(), line, sys.stdin.buffer.read, program.check
+            program.kind,
+            config,
+            DiskFiles(),
+            line,
+            lambda: read_utf8(sys.stdin.buffer),
+            program.check,
         )
     finally:
         for text in warnings:

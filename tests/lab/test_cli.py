@@ -137,7 +137,7 @@ def test_there_are_at_most_twelve_commands(capsys: pytest.CaptureFixture[str]) -
     [
         (["run", "no-such-file"], "cannot read no-such-file"),
         (["run", "wrong.txt"], "wrong.txt, line 1: expected one of title"),
-        (["run", "latin.txt"], "latin.txt, line 2: not valid UTF-8"),
+        (["run", "latin.txt"], "latin.txt: line 2 is not valid UTF-8"),
         (["run", "."], f"cannot read .: {IS_FOLDER}"),
         (["run", ""], f"cannot read '': {IS_FOLDER}"),
         (["run", "good.txt", "--story", "none/s.json"], f"cannot write {Path('none/s.json')}"),

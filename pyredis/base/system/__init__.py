@@ -5,6 +5,7 @@ lacks; ``tests/style/test_tidy.py`` enforces that. Each function here works on e
 unless its docstring names a condition. This package imports nothing else of pyredis.
 
 - ``files.py``: opening, renaming, syncing and locking files; joining paths
+- ``text.py``: finding and decoding the text files that users write
 - ``sockets.py``: socket options, Unix sockets, selectors and the event loop
 - ``private_socket.py``: connections between processes of one user
 - ``signals.py``: the ways in which this process can be asked to end

@@ -10,6 +10,7 @@ from pathlib import Path
 from types import UnionType
 from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
 
+from pyredis.base.system.text import files_in, has_suffix, read_text
 from pyredis.course.exercises.algorithms.failover.exercise import OwnMonitor
 from pyredis.course.exercises.algorithms.raft.exercise import OwnRaft
 from pyredis.course.exercises.clients.exercise import Client
@@ -80,17 +81,17 @@ def _paths() -> dict[str, Path]:
     if course := os.environ.get(COURSE_VARIABLE):
         require(Path(course).is_dir(), f"{COURSE_VARIABLE}: {course} is not a folder")
         folders.append(Path(course, "exercises"))
-    return {path.stem: path for folder in folders for path in sorted(folder.glob("*.toml"))}
+    return {path.stem: path for folder in folders for path in files_in(folder, ".toml")}
 
 
 def _read(path: Path, *, validates: bool) -> Exercise:
     try:
-        exercise = parse_exercise(path.read_text("utf-8-sig"), path.stem)
+        exercise = parse_exercise(read_text(path), path.stem)
         if validates:
             exercise.validate()
     except OSError as error:
         raise ExerciseError(f"cannot read {path}: {error.strerror}") from None
-    except (ExerciseError, ScenarioError, UnicodeDecodeError) as error:
+    except (ExerciseError, ScenarioError) as error:
         raise ExerciseError(f"{path}: {error}") from None
     if isinstance(exercise, Write) and exercise.results:
         return dataclasses.replace(exercise, results=str(path.parent / exercise.results))
@@ -105,7 +106,7 @@ def all_exercises() -> list[Exercise]:
 
 def path_of(name: str) -> Path:
     """Return the file of an exercise, given its name or its path. Raises ExerciseError."""
-    path = Path(name) if name.endswith(".toml") else _paths().get(name)
+    path = Path(name) if has_suffix(name, ".toml") else _paths().get(name)
     if path is None:
         raise ExerciseError(f"unknown exercise {name!r} ('pyredis lab list exercises' lists them)")
     return path

@@ -16,6 +16,7 @@ from pathlib import Path
 from string import Template
 from typing import Any, ClassVar, Final, Literal, NamedTuple
 
+from pyredis.base.system.text import has_suffix
 from pyredis.course.exercises.rules import RULES, comparable
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.actions import BY_VERB
@@ -239,7 +240,7 @@ class Write(CaseExercise):
         """Check the function and the scenarios. Raises ExerciseError or ScenarioError."""
         require(self.function in RULES, f"function must be one of {', '.join(RULES)}")
         require(Path(self.results).parent == Path(), "results must name a file in the same folder")
-        require(not self.results or self.results.endswith(".json"), "results must end in .json")
+        require(not self.results or has_suffix(self.results, ".json"), "results must end in .json")
         for each in self.boundary:  # Evaluating a claim with any function checks its form.
             each.holds(self.function, lambda *_: 0)
         super().validate()

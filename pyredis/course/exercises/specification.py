@@ -23,6 +23,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Final
 
+from pyredis.base.system.text import read_text
 from pyredis.course.exercises.model import ExerciseError, Write
 from pyredis.course.exercises.rules import RULES, Replacement, Rule, comparable, show_call
 from pyredis.course.exercises.submission import Module
@@ -226,7 +227,7 @@ def table_of(function: str, solution: Module) -> str:
 
 def _read_table(path: Path, function: str) -> list[Any]:
     try:
-        table = json.loads(path.read_bytes())
+        table = json.loads(read_text(path))
         if table["arguments"] == _digest(function):
             return list(table["results"])
         problem = "it was recorded for other arguments"

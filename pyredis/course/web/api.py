@@ -22,6 +22,7 @@ from contextlib import contextmanager
 from functools import lru_cache, partial
 from typing import Final
 
+from pyredis.base.system.text import has_suffix
 from pyredis.course import experiments, library
 from pyredis.course.differences import contradictions
 from pyredis.course.document import CourseError, Document
@@ -130,7 +131,7 @@ def _attempt(request: Json) -> Json:
 
 
 def _exercise(name: str) -> Exercise:
-    if name.endswith(".toml"):  # ``find_exercise`` would read that file.
+    if has_suffix(name, ".toml"):  # ``find_exercise`` would read that file.
         raise RequestError("The request has no valid name.")
     return find_exercise(name)
 

@@ -24,6 +24,7 @@ from importlib import import_module, metadata
 from pathlib import Path
 from typing import Final
 
+from pyredis.base.system.text import files_in
 from pyredis.course.exercises.library import COURSE_VARIABLE
 from pyredis.lab.web.api import Json, RequestError, Sandbox
 from pyredis.lab.web.page import app_files
@@ -53,7 +54,12 @@ _OMITTED: Final = (
     "lab/web/static",
 )
 """Folders of ``pyredis`` that the browser does not need, or that are in ``_PACKAGES``."""
-_OWN_COURSE: Final = ("lessons/*.md", "pitfalls/*.md", "exercises/*.toml", "exercises/*.json")
+_OWN_COURSE: Final = (
+    ("lessons", ".md"),
+    ("pitfalls", ".md"),
+    ("exercises", ".toml"),
+    ("exercises", ".json"),
+)
 _GENERATED: Final = (".pyc", ".so", ".pyd")
 
 
@@ -123,8 +129,8 @@ def _sources() -> Iterator[tuple[str, bytes]]:
                 name = f"{package.replace('.', '/')}/{path.relative_to(root).as_posix()}"
                 yield name, path.read_bytes()
     if course := os.environ.get(COURSE_VARIABLE):
-        for pattern in _OWN_COURSE:
-            for path in Path(course).glob(pattern):
+        for folder, suffix in _OWN_COURSE:
+            for path in files_in(Path(course, folder), suffix):
                 yield f"own-course/{path.parent.name}/{path.name}", path.read_bytes()
     for library in _LIBRARIES:
         for file in metadata.files(library) or ():

@@ -179,7 +179,7 @@ class Acl:
         """Parse an ACL file's content into users by name. Raises AclError listing the errors."""
         users: dict[bytes, User] = {}
         problems: list[str] = []
-        for number, line in enumerate(text.split(b"\n"), 1):
+        for number, line in enumerate(text.splitlines(), 1):
             line = line.strip(b" \t\r\n")
             if line and not line.startswith(b"#"):
                 self._parse_line(f"{path}:{number}", number, line, users, problems)

@@ -28,7 +28,7 @@ class HistoryError(ValueError):
     """A text is not a valid history. The message is one sentence for the user."""
 
 
-def parse_history(lines: Iterable[str | bytes]) -> list[Operation]:
+def parse_history(lines: Iterable[str]) -> list[Operation]:
     """Return the operations of a file; their event numbers are its lines. Raises HistoryError."""
     reader = _Reader()
     for number, line in enumerate(lines, 1):
@@ -53,7 +53,7 @@ class _Reader:
         self._functions: dict[str, set[str]] = defaultdict(set)  # by key
         self._key_types: dict[str, type] = {}
 
-    def read(self, line: str | bytes, number: int) -> None:
+    def read(self, line: str, number: int) -> None:
         """Add the event of a line, if it has one. Raises ValueError."""
         event = _event(line) if line.strip() else None
         if event is None:
@@ -92,13 +92,15 @@ class _Reader:
                 raise HistoryError(f"line {op.end}: a count must be null or an integer below 2**53")
 
 
-def _event(line: str | bytes) -> dict[str, Any] | None:
+def _event(line: str) -> dict[str, Any] | None:
     """Parse a line. Return None for a note of Jepsen's fault injector. Raises ValueError."""
     if len(line) > _LINE_MAX:
         raise ValueError("longer than 1 MB")
     try:
         event = json.loads(line, parse_float=_number)
     except ValueError as error:
+        if line.lstrip("[( ").startswith("{:"):
+            raise ValueError("this is EDN; convert it to one JSON object on each line") from error
         raise ValueError("not valid JSON; expected one object on each line") from error
     if not isinstance(event, dict):
         raise ValueError("expected a JSON object")

@@ -8,6 +8,7 @@ import webbrowser
 from pathlib import Path
 
 from pyredis.base.printing import echo
+from pyredis.base.system.text import has_suffix
 from pyredis.course.experiments import PAGE_SEED, check_document, run_experiment
 from pyredis.course.library import Kind, find
 from pyredis.course.listing import list_events
@@ -60,7 +61,7 @@ def _lesson(options: argparse.Namespace) -> int:
         echo("\n".join(problems) or f"{document['name']}: all claims hold")
         return 1 if problems else 0
     # The course's page has only the installed documents, and runs them with one seed.
-    needs_text = options.text or options.html or seed != PAGE_SEED or name.endswith(".md")
+    needs_text = options.text or options.html or seed != PAGE_SEED or has_suffix(name, ".md")
     if not needs_text and sys.stdout.isatty() and _has_graphical_browser():
         return web.serve_course(f"{kind}/{name}")
     comparisons = [block for block in document["blocks"] if block["type"] == "compare"]

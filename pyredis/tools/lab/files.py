@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pyredis import lab
 from pyredis.base.printing import echo
+from pyredis.base.system.text import read_text
 from pyredis.commands.table import command_table
 from pyredis.course.document import Document
 from pyredis.course.experiments import scenario_text
@@ -31,7 +32,7 @@ def read_scenario(name: str, settings: Sequence[str] = ()) -> tuple[str, Scenari
 
     Each of ``settings`` (NAME=VALUE) is appended to the text as a ``set`` statement.
     """
-    text = _read_text(name)
+    text = _scenario_text(name)
     scenario = parse_scenario(text, name)
     for warning in _warnings(scenario):
         echo(warning, file=sys.stderr)
@@ -64,7 +65,7 @@ def set_statement(setting: str) -> str:
     return f"set {setting.replace('=', ' ', 1)}"
 
 
-def _read_text(name: str) -> str:
+def _scenario_text(name: str) -> str:
     """Read a file, a built-in scenario, or one of the course, such as ``lesson/1/healthy``."""
     if found := find_experiment("lesson", name):
         # A lesson's scenarios are there to be changed, so the author's claims must not fail a run.
@@ -75,16 +76,11 @@ def _read_text(name: str) -> str:
     if not path.exists() and (SHIPPED / f"{name}.txt").exists():
         path = SHIPPED / f"{name}.txt"
     try:
-        data = path.read_bytes()
+        return read_text(path)
     except OSError as error:
         unknown = isinstance(error, FileNotFoundError) and "/" not in name
         hint = " ('list' shows the built-in scenarios)" if unknown else ""
         raise LabError(f"cannot read {name or repr('')}: {error.strerror}{hint}") from error
-    try:
-        return data.decode("utf-8-sig")
-    except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start) + 1
-        raise LabError(f"{name}, line {line}: not valid UTF-8") from error
 
 
 def _warnings(scenario: Scenario) -> Iterator[str]:
@@ -132,7 +128,7 @@ def prepare(options: argparse.Namespace, *settings: str) -> tuple[Scenario, Runn
 def load_story(path: Path) -> Story:
     """Read the file in which a run's events were saved (a story). Raises LabError."""
     try:
-        return loads(path.read_bytes())
+        return loads(read_text(path))
     except OSError as error:
         raise LabError(f"cannot read {path}: {error.strerror}") from error
     except StoryError as error:

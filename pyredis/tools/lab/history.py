@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import io
 import sys
-from contextlib import nullcontext
 from pathlib import Path
 
 from pyredis.base.printing import echo
+from pyredis.base.system.text import read_text
 from pyredis.lab.history.jsonl import HistoryError, parse_history
 from pyredis.lab.history.operations import History
 from pyredis.lab.history.picture import judge, picture
@@ -59,11 +58,8 @@ def _history(options: argparse.Namespace) -> int:
 
 def _read(name: str) -> History:
     try:
-        with nullcontext(sys.stdin.buffer) if name == "-" else Path(name).open("rb") as file:
-            data = file.read(_FILE_MAX + 1)
-        if len(data) > _FILE_MAX:
-            raise LabError(f"{name}: larger than {_FILE_MAX // _MILLION} MB")
-        return History(parse_history(io.BytesIO(data)))
+        text = read_text(sys.stdin.buffer if name == "-" else name, size_max=_FILE_MAX)
+        return History(parse_history(text.split("\n")))
     except OSError as error:
         raise LabError(f"cannot read {name}: {error.strerror}") from error
     except HistoryError as error:

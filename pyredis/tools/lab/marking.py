@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from pyredis.base.printing import echo, escaped
+from pyredis.base.system.text import read_bytes
 from pyredis.course.exercises import batch, gradescope
 from pyredis.course.exercises.algorithms.exercise import Algorithm
 from pyredis.course.exercises.batch import FileGrader, Submission
@@ -81,7 +82,7 @@ def _read_secret(path: Path | None) -> str:
     if path is None:
         return ""
     try:
-        secret = path.read_bytes().strip()
+        secret = read_bytes(path).strip()
     except OSError as error:
         raise LabError(f"cannot read {path}: {error.strerror}") from error
     if len(secret) < _SECRET_MIN:

@@ -10,6 +10,7 @@ from pathlib import Path
 from textwrap import fill
 
 from pyredis.base.printing import echo
+from pyredis.base.system.text import has_suffix
 from pyredis.course.differences import differences
 from pyredis.course.introduction import SCENARIO, add_introduction
 from pyredis.lab.checks.outcome import Outcome
@@ -286,7 +287,7 @@ def _run_real(
 
 def _explain(options: argparse.Namespace) -> int:
     """Run ``pyredis lab explain``: print a run's main events, or its nodes' state at a time."""
-    if options.file.endswith(".json"):
+    if has_suffix(options.file, ".json"):
         if options.seed is not None or options.without or options.set:
             raise LabError("--seed, --set and --without apply to a scenario, not to a story")
         story = load_story(Path(options.file))

@@ -6,10 +6,11 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import BinaryIO, Final
 
+from pyredis.base.system.text import as_bytes, open_text
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.protocol.requests import ProtocolError, RequestReader
-from pyredis.tools.console import ToolError, cause, chunks
+from pyredis.tools.console import CHUNK_BYTES, ToolError, cause, reason
 from pyredis.tools.redis_cli.session import Session
 
 _WITHOUT_ONE_REPLY: Final = frozenset(
@@ -61,11 +62,26 @@ def pipe(session: Session, source: BinaryIO) -> int:
     return 1 if errors else 0
 
 
+def _chunks(source: BinaryIO) -> Iterator[bytes]:
+    """Yield the input in chunks, with LF after each command. Raises ToolError."""
+    try:
+        with open_text(source) as text:
+            chunk = text.read(CHUNK_BYTES)
+            # RESP has an LF in its first line, so the CRs in its values are never replaced.
+            line_end = "\n" if "\n" in chunk else "\r"
+            while chunk:
+                yield as_bytes(chunk.replace(line_end, "\n"))
+                chunk = text.read(CHUNK_BYTES)
+    except OSError as error:
+        raise ToolError(f"Cannot read the input: {reason(error)}") from error
+    yield b"\n"  # It ends a last line, and is too short to complete a value that was cut off.
+
+
 def _batches(source: BinaryIO) -> Iterator[list[list[bytes]]]:
     """Yield the commands that each chunk of the input completes. Raises ToolError."""
     reader = RequestReader()
     number = 1
-    for chunk in chunks(source):
+    for chunk in _chunks(source):
         reader.receive(chunk)
         commands = []
         problem = ""

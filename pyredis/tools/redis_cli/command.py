@@ -20,11 +20,14 @@ import os
 import re
 import sys
 import time
+from collections.abc import Iterator
 from urllib.parse import urlsplit
 
+from pyredis.base.system.text import SIZE_MAX, as_bytes, open_text, read_utf8
 from pyredis.base.version import REDIS_VERSION
 from pyredis.protocol.client.replies import Failure
-from pyredis.tools.console import Arguments, chunks, open_file
+from pyredis.protocol.quoting import split_lines
+from pyredis.tools.console import Arguments, ToolError, reason
 from pyredis.tools.login import SERVER, SERVER_HELP, add_login, locate, own_hosts
 from pyredis.tools.redis_cli import bulk
 from pyredis.tools.redis_cli.reply_format import as_csv, as_json, pretty, raw
@@ -161,18 +164,31 @@ def _run(session: Session, options: argparse.Namespace) -> int:
         from pyredis.tools.redis_cli.prompt import interact
 
         return interact(session)
-    for line in sys.stdin.buffer:
+    for line in _input_lines():
         if is_quit(line):
             break
         session.run_line(line)
     return 0
 
 
+def _input_lines() -> Iterator[bytes]:
+    """Yield each line of standard input as soon as it arrives. Raises ToolError."""
+    try:
+        with open_text(sys.stdin.buffer) as text:
+            while line := text.readline(SIZE_MAX):
+                if len(line) == SIZE_MAX:
+                    raise ToolError(f"A line of the input is longer than {SIZE_MAX // 10**6} MB")
+                yield from split_lines(as_bytes(line))
+    except OSError as error:
+        raise ToolError(f"Cannot read the input: {reason(error)}") from error
+
+
 def _eval_command(path: str, words: list[bytes]) -> list[bytes]:
     """Return EVAL for a script's file. A comma divides ``words`` into keys and arguments."""
-    file, _ = open_file(path)
-    with file:
-        script = b"".join(chunks(file))
+    try:
+        script = read_utf8(path)
+    except OSError as error:
+        raise ToolError(f"Cannot open file {path}: {reason(error)}") from error
     key_count = words.index(b",") if b"," in words else len(words)
     return [b"EVAL", script, b"%d" % key_count, *words[:key_count], *words[key_count + 1 :]]
 

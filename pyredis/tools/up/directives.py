@@ -6,14 +6,14 @@ Included files are read here, so that their lines are checked and take effect as
 
 from __future__ import annotations
 
-import glob
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from pyredis.base.system.text import files_matching, read_utf8
 from pyredis.config.kinds import decode, quoted
-from pyredis.protocol.quoting import split_args
+from pyredis.protocol.quoting import split_args, split_lines
 from pyredis.tools.console import ToolError, reason
 
 _WITH_PATH: Final = ("aclfile", "loadmodule", "pidfile", "unixsocket")
@@ -60,9 +60,7 @@ def _included(directive: Directive, depth: int) -> Iterator[Directive]:
     if len(directive.values) != 1:
         raise ToolError(f"{directive.label} needs one path")
     (pattern,) = directive.values
-    has_wildcards = glob.escape(pattern) != pattern
-    paths = sorted(glob.glob(pattern)) if has_wildcards else [pattern]
-    for path in paths:
+    for path in files_matching(pattern):
         lines = (each for each in read_file(Path(path)) if each.name not in OBSOLETE)
         yield from resolved(lines, depth + 1)
 
@@ -70,7 +68,7 @@ def _included(directive: Directive, depth: int) -> Iterator[Directive]:
 def read_file(path: Path) -> list[Directive]:
     """Return the directives of a configuration file. Raises ToolError."""
     try:
-        lines = path.read_bytes().split(b"\n")
+        lines = split_lines(read_utf8(path))
     except OSError as error:
         raise ToolError(f"Cannot read {path}: {reason(error)}") from error
     found = []

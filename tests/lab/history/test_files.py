@@ -59,7 +59,8 @@ def test_the_status_is_the_verdict(tmp_path: Path, text: str, status: int) -> No
     ("text", "message"),
     [
         ("", "there are no operations"),
-        (b"\xff\x00\x01", "line 1: not valid JSON"),
+        (b"\xff\x01", "line 1 is not valid UTF-8"),
+        ("{:process 0, :type :invoke}", "line 1: this is EDN"),
         pytest.param("[" * 200_000, "line 1: ", id="nested"),
         ("[]", "line 1: expected a JSON object"),
         (event([], "invoke", "read"), '"process" must be'),
