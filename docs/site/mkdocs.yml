@@ -98,6 +98,7 @@ nav:
       - api.md
       - Scenario language: repository/pyredis/lab/README.md
       - platforms.md
+      - limits.md
       - stability.md
   - The project:
       - evidence.md
