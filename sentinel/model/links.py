@@ -343,7 +343,7 @@ class Link:
             connection.request(self._command("SUBSCRIBE", HELLO_CHANNEL), self._on_subscribe_reply)
         else:
             if address is not None:
-                self.local_ip = _host_of(address.local)
+                self.local_ip = host_of(address.local)
             self.ip = self._attempt_ip
             self._attempts = 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
@@ -436,6 +436,6 @@ def _encoded(name: str, args: tuple[bytes | str, ...]) -> bytes:
     return encode_command([encode(arg) if isinstance(arg, str) else arg for arg in (name, *args)])
 
 
-def _host_of(address: str) -> str:
+def host_of(address: str) -> str:
     """Return the host part of ``host:port`` or ``[host]:port``."""
     return address.rpartition(":")[0].strip("[]")

@@ -15,12 +15,14 @@ The real process and the simulator each provide a ``Shell`` for DNS and scripts.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Protocol
 
 from pyredis.base.interfaces.machine import Persist
 from pyredis.config.config import encode
 from pyredis.config.file import Files, rewrite_file
 from pyredis.engine.engine import Engine
+from pyredis.engine.gates import GateOrder
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.node.context import NodeContext
@@ -28,7 +30,7 @@ from pyredis.node.info import Section, lines_of
 from pyredis.node.node import Node
 from pyredis.sentinel.machine import Event, Sentinel
 from pyredis.sentinel.model.actions import Exit, KillScript, Lines, Publish, Resolve, RunScript
-from pyredis.sentinel.server import status
+from pyredis.sentinel.server import access, status
 
 Save = Callable[[Lines], None]
 """Rewrites the configuration file durably with these ``(option, line)`` pairs. Raises OSError."""
@@ -137,6 +139,7 @@ class SentinelNode(Node):
         own = Section("Sentinel", lambda node: lines_of(status.info(machine, node.service.now_ms)))
         self.sections = common | {"sentinel": own}
         engine.ctx = SentinelContext(engine, self)
+        engine.set_gate(GateOrder.STRANGER, partial(access.check, self), wanted=True)
 
     def start(self) -> None:
         """Start monitoring."""
