@@ -1,12 +1,16 @@
-"""SENTINEL FAILOVER name COORDINATED, from Valkey: a planned switch that loses no write.
+"""The handover: a planned switch that loses no write. Redis' Sentinel has none.
 
-After an ordinary election, the old primary hands over with its own FAILOVER command, which pauses
-writes until the target has caught up. If it refuses or times out, it stays the primary; if it dies
-meanwhile, the failover continues as an automatic one. Once it follows the target, the switch is
-complete, even if the target has died since: an automatic failover then replaces the target.
+The old primary hands over with its own FAILOVER command, which pauses writes until the target has
+caught up. Once it follows the target, the switch is complete, even if the target has died since: an
+automatic failover then replaces the target. Two commands begin a handover:
 
-Redis has no such option. It uses the attachment points, but acts only on that command, so it is
-present whatever ``ha-extensions`` says.
+- ``SENTINEL FAILOVER name COORDINATED``, from Valkey, needs an election. If the primary refuses or
+  times out, it stays the primary; if it dies, the failover continues as an automatic one.
+- ``SENTINEL FAILOVER name``, with the extension ``early-demotion``, needs no votes. If the handover
+  fails for any reason, the failover is forced, as in Redis.
+
+This module uses the attachment points, but acts only on those commands, so it is present whatever
+``ha-extensions`` says.
 """
 
 from functools import partial
@@ -39,8 +43,8 @@ class CoordinatedFailover(Extension):
 
     @property
     def is_running(self) -> bool:
-        """Whether a coordinated failover is in progress."""
-        return self.group.failover.mode is Mode.COORDINATED and self.group.failover.is_active
+        """Whether a failover with a handover is in progress."""
+        return self.group.failover.is_handover and self.group.failover.is_active
 
     @property
     def is_eager(self) -> bool:
@@ -77,16 +81,16 @@ class CoordinatedFailover(Extension):
         return None
 
     def revise(self, now_ms: int, selection: Selection) -> None:
-        if (
-            selection.mode is Mode.COORDINATED
-        ):  # a primary hands over only to a replica that it feeds
+        # A primary hands over only to a replica that it feeds. A forced failover may take any.
+        has_choice = self.is_running and any(node.report.is_synced for node in selection.eligible)
+        if selection.mode is Mode.COORDINATED or has_choice:
             for node in self.group.replicas.values():
                 if not node.report.is_synced:
                     selection.exclude(node, Ineligibility.NOT_SYNCED)
 
     def on_transition(self, now_ms: int, transition: Transition) -> None:
         group, attempt = self.group, self.group.failover
-        if attempt.mode is not Mode.COORDINATED:
+        if not attempt.is_handover:
             return
         if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
             monitoring.request_info(group, now_ms, group.target)
@@ -124,14 +128,15 @@ class CoordinatedFailover(Extension):
     def _advance(self, now_ms: int) -> None:
         """Do the work of the current state, before the promotion."""
         group, state = self.group, self.group.failover.state
+        is_forced = group.failover.mode is Mode.FORCED
         if state is State.WAIT_PROMOTION and self._is_complete():
             failover.commit(group, now_ms)
+        elif is_forced and group.primary.is_down:
+            self._give_up(now_ms, AbortReason.DISCONNECTED, f"{group.primary.name} is down")
         elif group.odown_since_ms is not None:  # a primary that is down cannot hand over
-            self._resume(now_ms)
             group.failover.mode = Mode.AUTOMATIC
-            if group.failover.target is not None:
-                group.change_state(now_ms, Transition.TARGET_LOST)
-        elif state is State.WAIT_START:
+            self._continue_without_handover(now_ms)
+        elif state is State.WAIT_START and not is_forced:
             toolkit.request_votes(group, now_ms)
         elif state is State.SEND_SLAVEOF_NOONE:
             self._start_handover(now_ms)
@@ -142,7 +147,7 @@ class CoordinatedFailover(Extension):
         """Send FAILOVER TO to the primary, in place of SLAVEOF NO ONE to the target."""
         group, primary = self.group, self.group.primary
         if not primary.link.is_open:
-            group.abort(now_ms, AbortReason.DISCONNECTED, f"{primary.name} is disconnected")
+            self._give_up(now_ms, AbortReason.DISCONNECTED, f"{primary.name} is disconnected")
             return
         host, port = primary.address_of(group.target)
         # Our pause outlasts the handover. Otherwise the waiting writes would run on what is by then
@@ -170,7 +175,7 @@ class CoordinatedFailover(Extension):
             self._is_handing_over = False
             # A FAILOVER that is already running needs the pause, so we must not end it.
             primary.writes_paused = error_texts.FAILOVER_IN_PROGRESS not in error
-            group.abort(now_ms, AbortReason.HANDOVER_REJECTED, f"the primary replied: {error}")
+            self._give_up(now_ms, AbortReason.HANDOVER_REJECTED, f"the primary replied: {error}")
         elif is_running and self._aborted_ms is None:
             if is_late or target.is_down:
                 # The handover may finish before the abort arrives: only a later INFO can tell.
@@ -183,7 +188,24 @@ class CoordinatedFailover(Extension):
         elif not is_running or now_ms >= (self._aborted_ms or 0) + MARGIN_MS:
             self._is_handing_over = False
             cause = "did not catch up, or rejected the primary (check the primary's masterauth)"
-            group.abort(now_ms, AbortReason.HANDOVER_INCOMPLETE, f"{target.name} {cause}")
+            self._give_up(now_ms, AbortReason.HANDOVER_INCOMPLETE, f"{target.name} {cause}")
+
+    def _give_up(self, now_ms: int, reason: AbortReason, detail: str) -> None:
+        """End a handover that has failed. Only a forced failover goes on."""
+        group = self.group
+        if group.failover.mode is Mode.FORCED:
+            group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
+            self._continue_without_handover(now_ms)
+        else:
+            group.abort(now_ms, reason, detail)
+
+    def _continue_without_handover(self, now_ms: int) -> None:
+        """Leave the failover to the plain rules, which select a replica again."""
+        attempt = self.group.failover
+        self._resume(now_ms)
+        attempt.is_handover = False
+        if attempt.target is not None:
+            self.group.change_state(now_ms, Transition.TARGET_LOST)
 
     @property
     def _timeout_ms(self) -> int:

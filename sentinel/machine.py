@@ -7,7 +7,7 @@ sends their replies.
 
 Only a ``Tick`` runs the rules of the groups that are due (``scheduler.py``). The driver delivers
 it after all other events of a batch, so that no rule acts while the answer that it waits for is
-unread. The exception is a coordinated failover, which advances with each event.
+unread. The exception is a failover with a handover, which advances with each event.
 """
 
 from collections.abc import Iterable

@@ -3,15 +3,17 @@
 **In Redis** a primary that returns from a partition or a pause stays a primary for about ten
 seconds (``rules/reconfigure.py``). Its clients go on writing to it, and all those writes are lost.
 A replica that missed the failover follows it for ``failover-timeout``. Scenario:
-``early-demotion.txt``.
+``early-demotion.txt``. A healthy primary that SENTINEL FAILOVER replaces loses as much.
 
-**Here** the leader sends SLAVEOF to the old primary even if that does not answer, so a frozen one
-reads it before it accepts writes. And a server whose state predates the last failover is corrected
-without Redis' wait. That wait covers a configuration of ours that is stale, so it is skipped only
-while we are in contact with a majority, who would have told us of a later election.
+**Here** SENTINEL FAILOVER first lets the primary hand over (``coordinated.py``). Otherwise the
+leader sends SLAVEOF to the old primary even if that does not answer, so a frozen one reads it
+before it accepts writes. And a server whose state predates the last failover is corrected without
+Redis' wait. That wait covers a configuration of ours that is stale, so it is skipped only while we
+are in contact with a majority, who would have told us of a later election.
 
-**The price:** a SLAVEOF that a partition has delayed can arrive after a switch back. And if the new
-primary fails during Redis' wait, the old one has already discarded writes that Redis might keep.
+**The price:** a handover that fails delays SENTINEL FAILOVER by up to seven seconds. A SLAVEOF that
+a partition has delayed can arrive after a switch back. And if the new primary fails during Redis'
+wait, the old one has already discarded writes that Redis might keep.
 """
 
 from typing import Final
@@ -21,7 +23,7 @@ from pyredis.base.timers import NEVER
 from pyredis.sentinel import toolkit
 from pyredis.sentinel.model.attachment import Extension
 from pyredis.sentinel.model.events import ReconfigurationReason
-from pyredis.sentinel.model.failover import Transition
+from pyredis.sentinel.model.failover import Mode, Transition
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.rules import node_commands, reconfigure
@@ -36,7 +38,9 @@ class EarlyDemotion(Extension):
 
     def on_transition(self, now_ms: int, transition: Transition) -> None:
         group, old = self.group, self.group.failover.old_primary
-        if transition is Transition.PROMOTED and old is not None:
+        if transition is Transition.STARTED and group.failover.mode is Mode.FORCED:
+            group.failover.is_handover = True
+        elif transition is Transition.PROMOTED and old is not None:
             toolkit.switch_now(group, now_ms)
             # A planned switch releases a paused primary itself, once the peers know.
             if old.link.is_open and not old.writes_paused:

@@ -70,7 +70,7 @@ TRANSITIONS: Final[dict[State, dict[Transition, State]]] = {
 
 FROM_ANY_STATE: Final = {
     Transition.ABANDONED: State.NONE,  # a later election or SENTINEL RESET
-    Transition.TARGET_LOST: State.SELECT_SLAVE,  # only in a coordinated failover
+    Transition.TARGET_LOST: State.SELECT_SLAVE,  # only in a handover
 }
 
 
@@ -110,6 +110,7 @@ class Failover:
     state: State = State.NONE
     state_ms: int = 0  # when the current state was entered
     mode: Mode = Mode.AUTOMATIC
+    is_handover: bool = False  # the primary itself is to pass on its role (``coordinated.py``)
     epoch: int = 0  # of the election
     first_epoch: int = 0  # in which the attempt began; ``election.cast_own_vote`` can move it on
     started_ms: int = 0

@@ -305,7 +305,7 @@ def set_(ctx: SentinelContext, name: bytes, *words: bytes) -> Reply:
 
 @subcommand("FAILOVER", -3, "2.8.4", "master-name [COORDINATED]")
 def failover(ctx: SentinelContext, name: bytes, *mode: bytes) -> Reply:
-    """Starts a manual failover. COORDINATED loses no writes, but needs a healthy primary."""
+    """Starts a manual failover. COORDINATED fails rather than lose writes."""
     service, machine, now_ms = _unpack(ctx)
     if len(mode) > 1:
         syntax_error()

@@ -164,3 +164,39 @@ eventually from 4s within 35s agree m
 expect b: GET k == v
 end 5s
 """)
+
+
+# SENTINEL FAILOVER without an option
+
+LOAD = "load w to m from 2s until 5s\n"
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    "trouble",
+    ["", "at 2900ms kill {t,u}", "at 2s delay a -> {b,c} 300ms", "at 2500ms kill b"],
+    ids=["healthy", "no majority", "lagging replicas", "a dead replica"],
+)
+def test_a_plain_switch_loses_no_write(trouble: str) -> None:
+    steps = "expect at 5s events +promoted-slave == 1\nexpect lost-writes == 0\nend 6s"
+    play(f"{LOAD}{trouble}\n{FORCED}{steps}", extensions="all", down_after="2s")
+
+
+def test_a_plain_switch_loses_writes_with_the_rules_of_redis() -> None:
+    play(f"{LOAD}{FORCED}expect lost-writes > 0\nend 20s", down_after="2s")
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize(
+    ("obstacle", "promoted_by"),
+    [
+        (without("failover", "a"), "4500ms"),
+        (NO_MASTERAUTH, "4500ms"),
+        ("at 2990ms kill a\n", "4500ms"),
+        ("at 2990ms pause a\n", "11s"),
+        ("at 2990ms partition a from {b,c}\n", "11s"),
+    ],
+)
+def test_a_plain_switch_is_forced_if_the_handover_fails(obstacle: str, promoted_by: str) -> None:
+    steps = f"expect at {promoted_by} events +promoted-slave == 1\nend {promoted_by}"
+    play(f"{obstacle}{FORCED}{steps}", extensions="all", down_after="30s")
