@@ -321,7 +321,9 @@ class Group:
 
         Until there is one, the server is assumed to have the role that it should have, as in Redis.
         """
-        return Report(is_primary=node is self.primary) if node.info_ms is None else node.report
+        return (
+            node.report if node.is_report_since_switch else Report(is_primary=node is self.primary)
+        )
 
     def record_info(self, now_ms: int, node: MonitoredNode, text: bytes) -> None:
         """Record a reply to INFO, and the restart or change of role that it shows."""
@@ -331,8 +333,8 @@ class Group:
             seen_ms = node.reported_ms or 0
             node.promoted_ms = seen_ms if new.is_primary and not node.awaits_demotion else None
         node.report = new
-        node.info = text
-        node.info_ms = node.reported_ms = now_ms
+        node.reported_ms = now_ms
+        node.is_report_since_switch = True
         node.info_ip = node.link.ip
         if node.shown_run_id not in ("", new.run_id):
             self.notify("notice", "+reboot", node)

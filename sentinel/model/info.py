@@ -46,6 +46,7 @@ class Report(NamedTuple):
     is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
     uptime_ms: int = 0
     has_diverged: bool = False  # it has stopped at a command that failed on it
+    text: bytes = b""  # the whole reply, for SENTINEL INFO-CACHE
 
     @property
     def primary_host(self) -> str:
@@ -85,6 +86,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         is_empty=b":keys=" not in keyspace and bool(has_keyspace),
         key_count=sum(map(int, _KEYS.findall(keyspace))),
         uptime_ms=1000 * _number(fields, "uptime_in_seconds"),
+        text=text,
     )
     if is_primary:
         return common._replace(

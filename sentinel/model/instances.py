@@ -105,12 +105,12 @@ class MonitoredNode(Instance):
 
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         super().__init__(now_ms, name, link)
-        self.report = Report()  # its last INFO; it outlives a switch, since the extensions need it
+        self.report = Report()  # its last INFO
         self.reported_ms: int | None = None  # when that arrived
+        # Redis forgets each INFO at a switch. Here only the rules do, since the extensions need it.
+        self.is_report_since_switch = False
         self.shown_run_id = ""  # ``run_id``, if an INFO has confirmed it since the last switch
-        self.info = b""  # the text of the last INFO since the last switch; empty if there is none
-        self.info_ms: int | None = None  # when that arrived
-        self.info_asked_ms = 0  # when it was requested
+        self.info_asked_ms = 0  # when the last INFO was requested
         self.info_requested_ms = DUE_NOW  # the latest request, which may be unanswered
         self.role_since_ms = now_ms  # since when it has reported its present role
         self.follows_since_ms = now_ms  # since when it has followed its present primary
@@ -138,9 +138,13 @@ class MonitoredNode(Instance):
         # that, a few at a time, before any other Sentinel corrects them.
         self.role_since_ms = self.follows_since_ms = now_ms
         self.shown_run_id = ""
-        self.info = b""
-        self.info_ms = None
+        self.is_report_since_switch = False
         self.info_requested_ms = DUE_NOW
+
+    @property
+    def info_ms(self) -> int | None:
+        """When the last INFO arrived, or None if none has since the last switch."""
+        return self.reported_ms if self.is_report_since_switch else None
 
     def address_of(self, replica: MonitoredNode) -> tuple[str, int]:
         """Return the address under which this primary lists a replica; FAILOVER TO needs it."""

@@ -161,7 +161,7 @@ def info(sentinel: Sentinel, now_ms: int) -> Iterator[tuple[str, object]]:
 def info_cache(group: Group, now_ms: int) -> list[list[object]]:
     """Return ``[age_ms, text]`` of each data node's last INFO, the primary first."""
     return [
-        [now_ms - (node.info_ms or 0), node.info] if node.info else [0, None]
+        [0, None] if node.info_ms is None else [now_ms - node.info_ms, node.report.text]
         for node in group.nodes()
     ]
 

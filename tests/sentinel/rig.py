@@ -93,7 +93,8 @@ class Rig:
         if "offset" in facts and not facts.get("is_primary"):
             facts["replica_offset"] = facts["offset"]
         node.report = node.report._replace(**facts)
-        node.info_ms = node.reported_ms = self.now
+        node.reported_ms = self.now
+        node.is_report_since_switch = True
         node.info_asked_ms = self.now
         failover.on_info(self.group, self.now, node)
 

@@ -428,12 +428,13 @@ def test_no_replica_is_corrected_while_the_primary_is_a_replica(rig: Rig) -> Non
 
 
 def test_no_replica_is_corrected_before_the_first_info_of_the_primary(rig: Rig) -> None:
-    rig.primary.info_ms = None
+    rig.primary.is_report_since_switch = False
     assert not is_corrected(rig)
 
 
 def test_no_replica_is_corrected_if_the_info_of_the_primary_is_old(rig: Rig) -> None:
-    rig.primary.info_ms = rig.now - 2 * INFO_PERIOD_MS
+    rig.primary.is_report_since_switch = True
+    rig.primary.reported_ms = rig.now - 2 * INFO_PERIOD_MS
     assert not is_corrected(rig)
 
 

@@ -641,7 +641,7 @@ def test_only_the_first_lookup_delays_the_correction_of_a_replica(rig: Rig) -> N
 
 def test_a_run_id_proves_nothing_once_the_name_leads_elsewhere(rig: Rig) -> None:
     node = named_replica(rig, "name", "10.0.0.2")
-    rig.group.record_info(rig.now, node, rig.replica1.info)
+    rig.group.record_info(rig.now, node, rig.replica1.report.text)
     assert node.is_same(rig.replica1)
     resolve(rig, "name", "10.0.0.3")
     assert not node.is_same(rig.replica1)

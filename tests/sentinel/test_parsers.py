@@ -23,7 +23,7 @@ replica_announced:0\r\nmaster_repl_offset:70\r\n"""
 def test_the_info_of_a_primary() -> None:
     replicas = (("10.0.0.2", 6380), ("10.0.0.3", 6381))
     expected = Report("abc", is_primary=True, replicas=replicas, offset=77, failover="no-failover")
-    assert read(PRIMARY) == expected
+    assert read(PRIMARY) == expected._replace(text=PRIMARY)
 
 
 def test_the_info_of_a_replica() -> None:

@@ -127,7 +127,7 @@ DEFECTS = {
     ),
     Ineligibility.PRIORITY_ZERO: lambda rig: rig.report(rig.replica1, priority=0),
     Ineligibility.NO_RECENT_INFO: lambda rig: setattr(
-        rig.replica1, "info_ms", rig.now - 3 * INFO_PERIOD_MS - 1
+        rig.replica1, "reported_ms", rig.now - 3 * INFO_PERIOD_MS - 1
     ),
     Ineligibility.LINK_DOWN_TOO_LONG: lambda rig: rig.report(
         rig.replica1, link_down_ms=10 * DOWN_AFTER_MS + 1
