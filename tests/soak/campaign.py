@@ -2,9 +2,10 @@
 
 The report says in what share of the seeds each check had something to compare, and each cause of a
 loss arose. A campaign of 100 seeds or more fails if a check applied in less than 5 % of them.
-For Sentinel and the cluster, every third seed runs with extensions, and the others without.
+The servers stand in for Redis, but every third seed of Sentinel and the cluster has extensions.
+With --defaults, all seeds run what users get.
 
-To shrink the scenario of a seed that fails, with the same --without if there was one:
+To shrink the scenario of a seed that fails, with the same --defaults and --without:
 
     python -m tests.soak campaign --sentinels --seeds 7..7 --show > drawn.txt
     pyredis lab hunt drawn.txt --seeds 7..7
@@ -30,7 +31,7 @@ from pyredis.tools.lab.arguments import (
 from pyredis.tools.lab.files import (
     make_runner,
 )
-from tests.lab.campaigns import GENERATORS, run_campaign
+from tests.lab.campaigns import drawn, run_campaign
 from tests.lab.campaigns.report import CampaignReport
 
 _CHOICES = {"sentinels": "Sentinel deployments", "cluster": "clusters", "raft": "Raft groups"}
@@ -50,6 +51,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         kinds.add_argument(
             f"--{name}", dest="kind", action="store_const", const=name, help=f"test {what}"
         )
+    campaign.add_argument(
+        "--defaults", action="store_true", help="give the servers the defaults of pyredis-server"
+    )
     add_without(campaign)
     campaign.add_argument(
         "--without-each",
@@ -74,7 +78,7 @@ def _campaign(options: argparse.Namespace) -> int:
     runner = make_runner(options.kind, options.without)
     if options.show:
         for seed in options.seeds:
-            print(render(GENERATORS[options.kind](seed)))
+            print(render(drawn(options.kind, seed, has_defaults=options.defaults)))
         return 0
     report, start_s = CampaignReport(), time.perf_counter()
     for outcome in _run_campaign(runner, options, "campaign"):
@@ -99,7 +103,8 @@ def _campaign(options: argparse.Namespace) -> int:
 
 
 def _run_campaign(runner: Runner, options: argparse.Namespace, title: str) -> Iterator[Outcome]:
-    return track(run_campaign(runner, options.seeds, options.jobs), len(options.seeds), title)
+    outcomes = run_campaign(runner, options.seeds, options.jobs, has_defaults=options.defaults)
+    return track(outcomes, len(options.seeds), title)
 
 
 def _campaign_without_each(options: argparse.Namespace) -> int:

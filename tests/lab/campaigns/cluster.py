@@ -75,10 +75,10 @@ class Theme(enum.Enum):
     POOR_CHOICE = (9,)
 
 
-def random_scenario(seed: int) -> Scenario:
+def random_scenario(seed: int, *, has_defaults: bool = False) -> Scenario:
     """Return the random scenario for a seed. It must be run with that seed."""
     theme = next(theme for theme in Theme if seed % 10 in theme.value)
-    extensions = Extensions.draw(seed, ha_extensions.CLUSTER)
+    extensions = Extensions.draw(seed, ha_extensions.CLUSTER, has_defaults=has_defaults)
     # ``moved-write`` needs this extension and this theme, which would meet in too few seeds.
     if "open-slots" in extensions.names and seed % 10 == 7:
         theme = Theme.ONE_LOSS

@@ -12,6 +12,7 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from pyredis.config import ha_extensions
+from pyredis.config.config import Config
 from pyredis.lab.scenario.actions.base import ServerAction
 from pyredis.lab.scenario.actions.disk import CutWrite, Erase
 from pyredis.lab.scenario.actions.network import Heal, Partition
@@ -40,14 +41,16 @@ class Extensions(NamedTuple):
     wait_ms: int
 
     @classmethod
-    def draw(cls, seed: int, own: Sequence[str]) -> Extensions:
-        """Choose none, all, or some of a deployment's ``own`` extensions.
+    def draw(cls, seed: int, own: Sequence[str], *, has_defaults: bool = False) -> Extensions:
+        """Choose none, all, or some of a deployment's ``own`` extensions; or the users' defaults.
 
-        Only every third seed has any, so at least half of two or more consecutive seeds run what
-        users get. A seed's last digit selects its theme, so each theme meets each choice.
+        Only every third seed has any, so at least half of two or more consecutive seeds run Redis'
+        rules. A seed's last digit selects its theme, so each theme meets each choice.
 
         The choice has its own random numbers, so that a new extension changes no other choice.
         """
+        if has_defaults:
+            return cls(Config().ha_extensions, Config().ha_data_wait)
         rng = World(seed).stream("extensions")
         wait_ms = (-1, -1, -1, 0, 2000)[rng.randrange(5)]
         some = frozenset(name for name in own if rng.randrange(2))

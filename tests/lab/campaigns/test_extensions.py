@@ -1,4 +1,4 @@
-"""The campaigns mostly run without extensions, as users do, but leave none of them out."""
+"""The campaigns run Redis' rules, each extension, and the users' defaults."""
 
 from itertools import pairwise
 
