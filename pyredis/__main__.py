@@ -42,6 +42,8 @@ def main(
         from pyredis.sentinel.__main__ import main as run_sentinel
 
         return run_sentinel(words, stands_in=stands_in)
+    # Otherwise importing numpy starts a thread for each core, and threads make fork unsafe.
+    os.environ["OPENBLAS_NUM_THREADS"] = "1"
     with importing(freeze=True):
         from pyredis.commands.table import command_catalog
         from pyredis.server.data_node import DataServer

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import json
 import math
+import subprocess
+import sys
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -11,6 +14,7 @@ import pytest
 from pyredis.data.codec import codes
 from pyredis.data.codec.encoding import Encoder, encode_length
 from pyredis.data.codec.module_data import Field, encode_fields, module_id_of
+from pyredis.local import LocalServer
 from pyredis.modules.vectorset.filters import Filter
 from pyredis.modules.vectorset.graph import Graph, GraphNode
 from pyredis.modules.vectorset.vectors import BYTES, Vector, singles
@@ -37,6 +41,41 @@ def test_the_values_are_those_of_redis() -> None:
         found = client("VSIM", key, "ELE", "a", "WITHSCORES", "WITHATTRIBS")
         assert found == [b"a", b"1", None, b"b", b"0.1614673137664795", b"{}"]
         assert client("VLINKS", key, "b")[-1] == [b"a"]
+
+
+@pytest.mark.parametrize("quantization", ["Q8", "NOQUANT", "BIN"])
+def test_each_vector_is_found_in_a_set_of_several_blocks(quantization) -> None:
+    rng, client = Random(1), new_client()
+    for name in range(9):
+        vector = singles([rng.randrange(-9, 9) for _ in range(64)]).tobytes() * 1024
+        client("VADD", "v", "FP32", vector, name, quantization)
+    for name in range(9):
+        assert client("VSIM", "v", "ELE", name, "COUNT", 1) == [b"%d" % name]
+
+
+@pytest.mark.slow
+def test_only_arithmetic_needs_numpy() -> None:
+    program = """if True:
+        import sys
+        sys.modules["numpy"] = None  # as in a browser
+        from tests.support import new_client
+
+        client = new_client()
+        assert client("COMMAND") and client("VCARD", "v") == 0
+        assert b"needs the package numpy" in client.raw(b"VADD v VALUES 1 1 a\\r\\n")
+        assert client("DBSIZE") == 0
+    """
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.slow
+@pytest.mark.linux("counts threads in /proc")
+def test_numpy_starts_no_threads_in_a_server() -> None:
+    with LocalServer() as server:
+        threads = Path(f"/proc/{server.popen.pid}/task")
+        before = set(threads.iterdir())
+        server.call("VADD", "v", "VALUES", 1, 1, "a")
+        assert set(threads.iterdir()) <= before
 
 
 def test_the_search_is_exact() -> None:

@@ -21,5 +21,5 @@ def require(module: str) -> Any:
     except ImportError:
         raise Error(
             "ERR search needs the extra 'search' in the server's environment: "
-            "pip install lark snowballstemmer numpy rapidfuzz python-jsonpath google-re2"
+            "pip install lark snowballstemmer rapidfuzz python-jsonpath google-re2"
         ) from None

@@ -5,9 +5,7 @@ from __future__ import annotations
 from array import array
 from collections.abc import Sequence
 from functools import partial
-from heapq import nsmallest
 from itertools import islice
-from operator import itemgetter
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, c_string, double, integer, integer_in
@@ -141,12 +139,13 @@ def vadd(ctx: Context, key: bytes, *words: bytes) -> Reply:
         addition.check(existing)
     vectors = existing or addition.new_set()
     values = vectors.projection.apply(addition.values) if vectors.projection else addition.values
+    vector = addition.quantization.encode(values)
     old = vectors.find(addition.name)
     attributes = addition.attributes
     if old is not None:
         attributes = old.attributes if attributes is None else attributes
         vectors.remove(addition.name)
-    vectors.add(addition.name, addition.quantization.encode(values), attributes or b"")
+    vectors.add(addition.name, vector, attributes or b"")
     if existing is None:
         ctx.db.put(key, vectors)
     ctx.db.changed(key, "vadd")
@@ -237,7 +236,8 @@ def _nearest(
     """Return the ``count`` of ``nodes`` that are nearest to ``query``, with their distances."""
     stored = [node.vector for node in nodes]
     distances = graph.quantization.distances(query, stored, graph.dimensions)
-    return nsmallest(count, zip(nodes, distances, strict=True), key=itemgetter(1))
+    order = distances.argsort(kind="stable")[:count].tolist()  # among equals, the oldest first
+    return [(nodes[at], float(distances[at])) for at in order]
 
 
 def _query(vectors: VectorSet, words: Sequence[bytes]) -> tuple[array[float], Sequence[bytes]]:
@@ -334,9 +334,7 @@ def vlinks(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
         if options:
             stored = [graph.nodes[uid].vector for uid in links]
             distances = graph.quantization.distances(node.vector, stored, graph.dimensions)
-            layers.append(
-                dict(zip(names, singles(1 - each / 2 for each in distances), strict=True))
-            )
+            layers.append(dict(zip(names, (1 - distances / 2).tolist(), strict=True)))
         else:
             layers.append(names)
     return layers

@@ -74,8 +74,8 @@ class VectorSet:
 
     def remove(self, name: bytes) -> None:
         """Remove an element. Raises KeyError if there is none."""
-        node = self.graph.remove(self.uids.pop(name))
-        self._subtract_from_totals(node)
+        self._subtract_from_totals(self.graph.remove(self.uids[name]))
+        del self.uids[name]
 
     def set_attributes(self, node: GraphNode, attributes: bytes) -> None:
         """Replace the attributes of an element."""

@@ -14,16 +14,13 @@ other by ID, because values must not contain reference cycles.
 
 from __future__ import annotations
 
-import math
-from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import lru_cache
 from hashlib import shake_128
 from heapq import heappop, heappush, heappushpop
-from operator import mul
 from typing import Final
 
-from pyredis.modules.vectorset.vectors import Quantization, Vector, singles
+from pyredis.modules.vectorset.vectors import Array, Quantization, Vector, np
 
 SKETCH_DIMENSIONS: Final = 64
 LEVEL_MAX: Final = 16
@@ -44,32 +41,40 @@ class GraphNode:
         self.vector = vector
         self.attributes = attributes
         self.links = links
-        self.sketch: array[float] | None = None  # computed on first use
+        self.sketch = b""  # 32-bit floats, computed on first use
 
 
 @lru_cache(maxsize=8)
-def _signs(dimensions: int) -> array[int]:
-    return array("b", [1 if byte & 1 else -1 for byte in shake_128().digest(dimensions)])
+def _signs(dimensions: int) -> Array:
+    return np.where(np.frombuffer(shake_128().digest(dimensions), "u1") & 1, 1.0, -1.0)
 
 
-def _fold(values: Sequence[float]) -> array[float]:
+def _fold(values: Array) -> bytes:
     """Return a count sketch: each of its components is a sum of values with pseudorandom signs."""
     if len(values) > SKETCH_DIMENSIONS:
-        signed = list(map(mul, values, _signs(len(values))))
-        values = [sum(signed[at::SKETCH_DIMENSIONS]) for at in range(SKETCH_DIMENSIONS)]
-    return singles([value if abs(value) < 1e9 else 0.0 for value in values])  # no NaN or infinity
+        places = np.arange(len(values)) % SKETCH_DIMENSIONS
+        values = np.bincount(places, weights=values * _signs(len(values)))
+    return np.where(np.abs(values) < 1e9, values, 0).astype("f4").tobytes()  # no NaN or infinity
 
 
 class _Distances(dict[int, float]):
-    """The distances of nodes from one point, by ID. Each is computed on first use."""
+    """The squared distances of nodes from one point, by ID, as far as they have been measured."""
 
-    def __init__(self, point: array[float], sketch_of: Callable[[int], array[float]]) -> None:
-        self._point = tuple(point)
-        self._sketch_of = sketch_of
+    def __init__(self, point: bytes, sketches: Callable[[list[int]], bytes]) -> None:
+        self._point = np.frombuffer(point, "f4").astype("f8")
+        self._sketches = sketches
 
-    def __missing__(self, uid: int) -> float:
-        distance = self[uid] = math.dist(self._point, self._sketch_of(uid))
-        return distance
+    def measure(self, uids: list[int]) -> list[int]:
+        """Add these nodes, and return them. Many at once cost little more than one."""
+        if new := [uid for uid in uids if uid not in self]:
+            rows = np.frombuffer(self._sketches(new), "f4").reshape(len(new), -1) - self._point
+            rows *= rows
+            self.update(zip(new, np.add.reduce(rows, axis=1).tolist(), strict=True))
+        return uids
+
+    def nearest(self, uids: list[int]) -> int:
+        """Return the nearest of these nodes."""
+        return min(self.measure(uids), key=self.__getitem__)
 
 
 class Graph:
@@ -122,7 +127,7 @@ class Graph:
             for other in neighbors:
                 self.nodes[other].links[layer].remove(uid)
             # The farthest go first: theirs may have been the only link between two clusters.
-            self._reconnect(sorted(neighbors, key=distances.__getitem__), layer)
+            self._reconnect(sorted(distances.measure(neighbors), key=distances.__getitem__), layer)
         if uid == self.entry and self.nodes:
             self._choose_entry()
         return node
@@ -133,29 +138,31 @@ class Graph:
     def _capacity(self, layer: int) -> int:
         return min(self.m, _M_USED_MAX) * (1 if layer else 2)
 
-    def _sketch_of(self, uid: int) -> array[float]:
-        node = self.nodes[uid]
-        if node.sketch is None:
+    def _sketch(self, node: GraphNode) -> bytes:
+        with np.errstate(all="ignore"):
             node.sketch = _fold(self.quantization.direction(node.vector, self.dimensions))
         return node.sketch
 
+    def _sketches(self, uids: list[int]) -> bytes:
+        nodes = self.nodes
+        return b"".join([nodes[uid].sketch or self._sketch(nodes[uid]) for uid in uids])
+
     def _distances_from(self, uid: int) -> _Distances:
-        return _Distances(self._sketch_of(uid), self._sketch_of)
+        return _Distances(self._sketches([uid]), self._sketches)
 
     def _search(self, distances: _Distances, starts: list[int], layer: int, beam: int) -> list[int]:
         """Return up to ``beam`` nodes of a layer, nearest first (algorithm 2 of the paper)."""
         seen = set(starts)
-        frontier = sorted((distances[uid], uid) for uid in starts)[:beam]
+        frontier = sorted((distances[uid], uid) for uid in distances.measure(starts))[:beam]
         # heapq has only min-heaps, so negated distances put the farthest node at the root.
         best = sorted((-distance, uid) for distance, uid in frontier)
         for _ in range(4 * _BEAM):  # rarely reached, except in a graph from a hostile payload
             if not frontier or frontier[0][0] > -best[0][0]:
                 break
             _, closest = heappop(frontier)
-            for uid in self.nodes[closest].links[layer]:
-                if uid in seen:
-                    continue
-                seen.add(uid)
+            new = [uid for uid in self.nodes[closest].links[layer] if uid not in seen]
+            seen.update(new)
+            for uid in distances.measure(new):
                 distance = distances[uid]
                 if len(best) < beam:
                     heappush(best, (-distance, uid))
@@ -179,7 +186,7 @@ class Graph:
             if len(theirs) >= capacity:
                 if len(own) + 2 > capacity // 2:
                     continue  # To be inserted into a link, the new node needs room for two.
-                displaced = min(theirs, key=distances.__getitem__)
+                displaced = distances.nearest(theirs)
                 theirs.remove(displaced)
                 self.nodes[displaced].links[layer].remove(other)
                 if displaced not in own:
@@ -199,7 +206,7 @@ class Graph:
                     if len(self.nodes[other].links[layer]) < capacity and other not in own
                 ]
                 if free:
-                    self._link(uid, min(free, key=self._distances_from(uid).__getitem__), layer)
+                    self._link(uid, self._distances_from(uid).nearest(free), layer)
 
     def _link(self, one: int, other: int, layer: int) -> None:
         self.nodes[one].links[layer].append(other)

@@ -1,8 +1,8 @@
 """Normalization, quantization, projection and distances.
 
-The stored bytes must equal those of Redis, which computes with 32-bit floats. So every operation
-here is done in double precision and then rounded to single precision, which gives the same result,
-and sums are formed in the order in which Redis forms them.
+The stored bytes must equal those of Redis on every processor. So they are computed with 32-bit
+floats, one operation at a time, and sums are formed in Redis' order: ``cumsum`` adds from left to
+right, whereas ``sum`` and ``dot`` choose an order of their own.
 """
 
 from __future__ import annotations
@@ -10,23 +10,37 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from array import array
-from collections.abc import Callable, Iterable, Sequence
-from itertools import repeat
-from operator import add, mul
-from typing import ClassVar, Final, NamedTuple
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, TypeAlias
 
-from pyredis.modules.sketches import from_bytes, to_bytes
+from pyredis.base.starting import load
+from pyredis.modules.sketches import to_bytes
 from pyredis.protocol.resp import Error
 
 DIMENSIONS_MAX: Final = 1 << 16
 _WEIGHTS_MAX: Final = 1 << 19
 _INT8_MAX: Final = 127
+_BLOCK_BYTES: Final = 1 << 18  # a search copies this much at a time, which fits into a cache
 
-_dot: Final[Callable[[Iterable[float], Iterable[float]], float]] = getattr(
-    math,
-    "sumprod",  # since Python 3.12
-    lambda first, second: sum(map(mul, first, second)),
-)
+
+class _Numpy:
+    """Imports numpy on first use. COMMAND, which many clients send, imports this module."""
+
+    def __getattr__(self, name: str) -> Any:
+        try:
+            found = vars(self)[name] = getattr(load("numpy"), name)
+        except ImportError:  # in a browser
+            raise Error("ERR this command needs the package numpy on the server") from None
+        return found
+
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+else:
+    np = _Numpy()
+
+Array: TypeAlias = "NDArray[Any]"
 
 
 def singles(numbers: Iterable[float]) -> array[float]:
@@ -48,20 +62,29 @@ class Vector(NamedTuple):
     """For 8-bit components, the magnitude that 127 stands for."""
 
 
-def _normalized(values: array[float]) -> tuple[array[float], float]:
+def _normalized(values: Array) -> tuple[Array, float]:
     """Return the unit vector and the norm. A zero vector stays as it is, with the norm 1."""
-    squares = singles(map(mul, values, values))
+    squares = values * values
     whole = len(values) // 4 * 4
-    quads = squares[0:whole:4]
-    for offset in (1, 2, 3):
-        quads = singles(map(add, quads, squares[offset:whole:4]))
-    total = singles((0.0,))
-    for term in quads + squares[whole:]:
-        total[0] += term
-    if not total[0]:
-        return values, 1.0
-    norm = single(math.sqrt(total[0]))
-    return singles([value / norm for value in values]), norm
+    quads = squares[0:whole:4] + squares[1:whole:4] + squares[2:whole:4] + squares[3:whole:4]
+    norm = np.sqrt(np.concatenate((quads, squares[whole:])).cumsum()[-1])
+    return (values / norm, float(norm)) if norm else (values, 1.0)
+
+
+def _blocks(vectors: Sequence[Vector], kind: str) -> Iterator[Array]:
+    """Yield matrices that have the vectors as their rows. There must be at least one vector."""
+    rows = [vector.data for vector in vectors]
+    step = _BLOCK_BYTES // len(rows[0])
+    for at in range(0, len(rows), step):
+        block = rows[at : at + step]
+        yield np.frombuffer(b"".join(block), kind).reshape(len(block), -1)
+
+
+def _dots(query: Vector, vectors: Sequence[Vector], kind: str, wide: str) -> Array:
+    """Return the dot products, computed in a type that is ``wide`` enough for each term."""
+    wanted = np.frombuffer(query.data, kind).astype(wide)
+    # Unlike the operator @, einsum uses no threads, and no code that is chosen by the processor.
+    return np.concatenate([np.einsum("ij,j", block, wanted) for block in _blocks(vectors, kind)])
 
 
 class Quantization(ABC):
@@ -71,32 +94,36 @@ class Quantization(ABC):
 
     def encode(self, values: array[float]) -> Vector:
         """Normalize and quantize a vector."""
-        return self._quantize(*_normalized(values))
+        with np.errstate(all="ignore"):
+            return self._quantize(*_normalized(np.asarray(values)))
 
     def decode(self, vector: Vector, dimensions: int) -> array[float]:
         """Return an approximation of the values that ``encode`` was given."""
-        return singles(map(mul, self.direction(vector, dimensions), repeat(vector.norm)))
+        with np.errstate(all="ignore"):
+            values = self.direction(vector, dimensions) * np.float32(vector.norm)
+        return array("f", values.tobytes())
 
-    def distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> list[float]:
+    def distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
         """Return 1 - cosine for each vector: from 0 to 2, and 1 if a component is not finite."""
-        found = singles(self._distances(query, vectors, dimensions))
-        return [1.0 if math.isnan(each) else min(max(each, 0.0), 2.0) for each in found]
+        if not vectors:
+            return np.empty(0)
+        with np.errstate(all="ignore"):
+            found = self._distances(query, vectors, dimensions).astype("f4")
+            return np.where(np.isnan(found), 1, found.clip(0, 2))
 
     @abstractmethod
     def size_bytes(self, dimensions: int) -> int:
         """Return the length of ``Vector.data``."""
 
     @abstractmethod
-    def direction(self, vector: Vector, dimensions: int) -> Sequence[float]:
-        """Return the components, scaled to a length that is about equal for all vectors."""
+    def direction(self, vector: Vector, dimensions: int) -> Array:
+        """Return 32-bit components, scaled to a length that is about equal for all vectors."""
 
     @abstractmethod
-    def _quantize(self, unit: array[float], norm: float) -> Vector: ...
+    def _quantize(self, unit: Array, norm: float) -> Vector: ...
 
     @abstractmethod
-    def _distances(
-        self, query: Vector, vectors: Sequence[Vector], dimensions: int
-    ) -> Iterable[float]: ...
+    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array: ...
 
 
 class _Floats(Quantization):
@@ -105,17 +132,14 @@ class _Floats(Quantization):
     def size_bytes(self, dimensions: int) -> int:
         return 4 * dimensions
 
-    def direction(self, vector: Vector, dimensions: int) -> Sequence[float]:
-        return from_bytes("f", vector.data)
+    def direction(self, vector: Vector, dimensions: int) -> Array:
+        return np.frombuffer(vector.data, "<f4")
 
-    def _quantize(self, unit: array[float], norm: float) -> Vector:
-        return Vector(to_bytes(unit), norm)
+    def _quantize(self, unit: Array, norm: float) -> Vector:
+        return Vector(unit.astype("<f4").tobytes(), norm)
 
-    def _distances(
-        self, query: Vector, vectors: Sequence[Vector], dimensions: int
-    ) -> Iterable[float]:
-        wanted = from_bytes("f", query.data).tolist()
-        return [1 - _dot(wanted, from_bytes("f", vector.data)) for vector in vectors]
+    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
+        return 1 - _dots(query, vectors, "<f4", "f8")
 
 
 class _Bytes(Quantization):
@@ -124,25 +148,20 @@ class _Bytes(Quantization):
     def size_bytes(self, dimensions: int) -> int:
         return dimensions
 
-    def direction(self, vector: Vector, dimensions: int) -> Sequence[float]:
-        scaled = singles(map(mul, array("b", vector.data), repeat(vector.peak)))
-        return singles([value / _INT8_MAX for value in scaled])
+    def direction(self, vector: Vector, dimensions: int) -> Array:
+        return np.frombuffer(vector.data, "i1").astype("f4") * np.float32(vector.peak) / _INT8_MAX
 
-    def _quantize(self, unit: array[float], norm: float) -> Vector:
-        peak = max(0.0, *map(abs, unit))  # max() skips a NaN unless it comes first
-        scaled = singles(map(mul, unit, repeat(single(_INT8_MAX / peak) if peak else 0.0)))
+    def _quantize(self, unit: Array, norm: float) -> Vector:
+        peak = float(np.fmax.reduce(np.abs(unit), initial=0))  # fmax skips a NaN
+        scaled = (unit * np.float32(_INT8_MAX / peak if peak else 0)).astype("f8")
         # Halves are rounded away from zero. What is not finite becomes 0.
-        levels = [int(x + math.copysign(0.5, x)) if -128 < x < 128 else 0 for x in scaled]
-        return Vector(array("b", levels).tobytes(), norm, peak)
+        levels = np.where(np.abs(scaled) < 128, scaled + np.copysign(0.5, scaled), 0)
+        return Vector(levels.astype("i1").tobytes(), norm, peak)
 
-    def _distances(
-        self, query: Vector, vectors: Sequence[Vector], dimensions: int
-    ) -> Iterable[float]:
-        wanted = array("b", query.data).tolist()
-        dots = singles([_dot(wanted, array("b", vector.data)) for vector in vectors])
-        steps = singles([vector.peak / _INT8_MAX for vector in vectors])
-        scales = singles(map(mul, steps, repeat(single(query.peak / _INT8_MAX))))
-        return [1 - cosine for cosine in singles(map(mul, dots, scales))]
+    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
+        dots = _dots(query, vectors, "i1", "i4").astype("f4")
+        steps = np.array([vector.peak for vector in vectors], "f4") / _INT8_MAX
+        return 1 - dots * (steps * np.float32(query.peak / _INT8_MAX))
 
 
 class _Bits(Quantization):
@@ -153,22 +172,21 @@ class _Bits(Quantization):
     def size_bytes(self, dimensions: int) -> int:
         return (dimensions + 63) // 64 * 8
 
-    def direction(self, vector: Vector, dimensions: int) -> Sequence[float]:
-        return [1.0 if vector.data[at >> 3] >> (at & 7) & 1 else -1.0 for at in range(dimensions)]
+    def direction(self, vector: Vector, dimensions: int) -> Array:
+        bits = np.unpackbits(np.frombuffer(vector.data, "u1"), count=dimensions, bitorder="little")
+        return bits.astype("f4") * 2 - 1
 
     def decode(self, vector: Vector, dimensions: int) -> array[float]:
-        return singles(self.direction(vector, dimensions))
+        return array("f", self.direction(vector, dimensions).tobytes())
 
-    def _quantize(self, unit: array[float], norm: float) -> Vector:
-        bits = int("".join(["1" if value > 0 else "0" for value in reversed(unit)]), 2)
-        return Vector(bits.to_bytes(self.size_bytes(len(unit)), "little"), norm)
+    def _quantize(self, unit: Array, norm: float) -> Vector:
+        bits = np.packbits(unit > 0, bitorder="little").tobytes()
+        return Vector(bits.ljust(self.size_bytes(len(unit)), b"\0"), norm)
 
-    def _distances(
-        self, query: Vector, vectors: Sequence[Vector], dimensions: int
-    ) -> Iterable[float]:
-        wanted = int.from_bytes(query.data, "little")
-        differences = (wanted ^ int.from_bytes(vector.data, "little") for vector in vectors)
-        return [2 * bits.bit_count() / dimensions for bits in differences]
+    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
+        wanted = int.from_bytes(query.data)
+        counts = [(wanted ^ int.from_bytes(vector.data)).bit_count() for vector in vectors]
+        return 2 * np.array(counts) / dimensions
 
 
 FLOATS: Final = _Floats()
@@ -211,12 +229,11 @@ class Projection(NamedTuple):
                 f"but projection expects {self.inputs}"
             )
         _check_weights(len(self.matrix) // 4)
-        weights = from_bytes("f", self.matrix)
-        sums = singles([0.0] * (len(weights) // self.inputs))
-        for column, value in enumerate(values):
-            terms = singles(map(mul, weights[column :: self.inputs], repeat(value)))
-            sums = singles(map(add, sums, terms))
-        return sums
+        weights = np.frombuffer(self.matrix, "<f4").reshape(-1, self.inputs)
+        with np.errstate(all="ignore"):
+            # Redis' sums begin with 0, so none of them is a negative zero.
+            sums = (weights * np.asarray(values)).cumsum(axis=1)[:, -1] + 0
+        return array("f", sums.tobytes())
 
 
 def _check_weights(count: int) -> None:
