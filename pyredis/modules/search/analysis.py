@@ -19,7 +19,6 @@ from __future__ import annotations
 import re
 import string
 from collections.abc import Iterator
-from functools import lru_cache
 from typing import Final
 
 from pyredis.modules.search.arguments import decode, left_out
@@ -36,7 +35,7 @@ _DEFAULT_STOP_WORDS: Final = frozenset(
     "a an and are as at be but by for if in into is it no not of on or such that the their then "
     "there these they this to was will with".split()
 )
-_STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
+STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
 
 _SEPARATORS: Final = re.escape(" \t" + string.punctuation.replace("_", "").replace("\\", ""))
 _PLAIN_WORD: Final = re.compile(f"[^{_SEPARATORS}]+")
@@ -104,13 +103,8 @@ def unescaped(text: str) -> str:
 
 def stem_of(word: str, language: str) -> str:
     """Return the stem of a lower-case word, which may be the word itself."""
-    if len(word) > _STEMMED_LENGTH_MAX or word[-1:].isdigit():
+    if len(word) > STEMMED_LENGTH_MAX or word[-1:].isdigit():
         return word
-    return _snowball_stem(word, language)
-
-
-@lru_cache(maxsize=16_384)
-def _snowball_stem(word: str, language: str) -> str:
     # A stemmer has state, and the servers of a test run in several threads, so none is shared.
     stem: str = require(STEMMERS).stemmer(language).stemWord(word)
     return stem

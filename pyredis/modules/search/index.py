@@ -1,15 +1,17 @@
 """An index: the table of its documents, and a data structure for each field of its schema.
 
-Each version of a document gets a new, higher ID. So a change is a removal and an addition, and the
-order of IDs is the order of the last writes. As in Redis, one value that does not fit its field
-keeps the whole document out of the index; the write itself succeeds.
+A change of an indexed value is a removal and an addition, with a new ID. Any other write only
+renews the document's row in the table. As in Redis, one value that does not fit its field keeps the
+whole document out of the index; the write itself succeeds.
 """
 
 from __future__ import annotations
 
+import marshal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from hashlib import blake2b
 from itertools import starmap
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 
@@ -49,8 +51,9 @@ _CONVERTERS: Final = {
     NumericField.kind: documents.as_number,
     GeoField.kind: documents.as_position,
 }
+_MARSHAL_VERSION: Final = 2  # later ones encode equal values differently if they are shared
 _FIELD_BYTES: Final = 1000
-_ENTRY_BYTES: Final = 180
+_ENTRY_BYTES: Final = 280
 _SLOT_BYTES: Final = 70  # of a document in ``ids``, ``sort_values`` or ``missing``
 
 
@@ -60,6 +63,8 @@ class Entry(NamedTuple):
     key: bytes
     score: float
     payload: bytes | None
+    digest: bytes
+    """Of the language and the indexed values."""
 
     @property
     def memory_bytes(self) -> int:
@@ -96,6 +101,8 @@ class Index:
         self.entries: dict[int, Entry] = {}
         self.ids: dict[bytes, int] = {}
         self.last_id = 0
+        self.last_writes: dict[int, int] = {}
+        """The serial number of each document's last write, which orders equal hits."""
         self.text = TextIndex(definition)
         self.tags: dict[bytes, InvertedIndex] = {}
         self.ordered: dict[bytes, OrderedIndex] = {}
@@ -119,7 +126,8 @@ class Index:
             case NumericField() | GeoField():
                 self.ordered[field.name] = OrderedIndex()
             case VectorField():
-                self.vectors[field.name] = require(VECTORS).VectorIndex(field)
+                last_write = self.last_writes.__getitem__
+                self.vectors[field.name] = require(VECTORS).VectorIndex(field, last_write)
         if field.indexes_missing:
             self.missing[field.name] = set()
         if field.is_sortable or isinstance(field, NumericField):
@@ -156,30 +164,44 @@ class Index:
 
     def put(self, key: bytes, content: Content) -> Work:
         """Add or replace a document. One with an invalid value is removed, and counted."""
-        yield from self.discard(key)
+        language = self._language_of(content)
+        digest = blake2b(language.encode(), digest_size=16)
         values: dict[bytes, list[Any]] = {}
         for field in self.definition.fields:
             try:
                 if selected := documents.select(content, field.path):
-                    values[field.name] = yield from self._convert(field, selected)
+                    values[field.name] = yield from self._convert(field, selected, digest)
                 yield
             except (InvalidValue, Error) as error:
                 message = decode(error.text) if isinstance(error, Error) else str(error)
                 self.failures.record(key, message)
                 self.failures_by_field[field.name].record(key, message)
+                yield from self.discard(key)
                 return
 
-        self.last_id += 1
-        document = self.ids[key] = self.last_id
         payload = _optional(content, self.definition.payload_field)
-        entry = self.entries[document] = Entry(key, self._score_of(content), payload)
-        self.entries_bytes += entry.memory_bytes
-        yield from self.text.add(document, values, self._language_of(content))
+        entry = Entry(key, self._score_of(content), payload, digest.digest())
+        if key in self.ids and self.entries[self.ids[key]].digest == entry.digest:
+            self.entries_bytes -= self.entries[self.ids[key]].memory_bytes
+            self._enter(entry)
+            return
+        yield from self.discard(key)
+        document = self._enter(entry)
+        yield from self.text.add(document, values, language)
         for field in self.definition.fields:
             if values.get(field.name):
                 yield from self._add_values(document, field, values[field.name])
             elif field.indexes_missing and field.name not in values:
                 self.missing[field.name].add(document)
+
+    def _enter(self, entry: Entry) -> int:
+        """Record a write in the table, and return the ID of its document."""
+        self.last_id += 1
+        document = self.ids.setdefault(entry.key, self.last_id)
+        self.entries[document] = entry
+        self.entries_bytes += entry.memory_bytes
+        self.last_writes[document] = self.last_id
+        return document
 
     def discard(self, key: bytes) -> Work:
         """Remove a document if it is present."""
@@ -187,6 +209,7 @@ class Index:
         if document is None:
             return
         self.entries_bytes -= self.entries.pop(document).memory_bytes
+        del self.last_writes[document]
         yield from self.text.discard(document)
         for tags in self.tags.values():
             yield from tags.discard(document)
@@ -201,8 +224,14 @@ class Index:
             if document in column:
                 self.sort_values_bytes -= _sort_value_bytes(column.pop(document))
 
-    def _convert(self, field: Field, selected: list[Value]) -> Generator[None, None, list[Any]]:
-        """``Work`` that returns a field's values in the type of its kind. Raises InvalidValue."""
+    def _convert(
+        self, field: Field, selected: list[Value], digest: blake2b
+    ) -> Generator[None, None, list[Any]]:
+        """``Work`` that returns a field's values in the type of its kind, and digests them.
+
+        Raises InvalidValue.
+        """
+        digest.update(marshal.dumps((field.name,), _MARSHAL_VERSION))
         convert: Callable[[Value], Any]
         if isinstance(field, VectorField):
             convert = self.vectors[field.name].convert
@@ -213,6 +242,7 @@ class Index:
         for value in selected:
             if value is not None:
                 converted.append(convert(value))
+                digest.update(marshal.dumps(value, _MARSHAL_VERSION))
             yield
         return converted
 

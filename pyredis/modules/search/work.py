@@ -7,12 +7,23 @@ So the clock decides only when a document is indexed, and never what a query fin
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from collections.abc import Callable, Iterable, Iterator
+from itertools import islice
+from typing import Final, TypeAlias, TypeVar
+
+T = TypeVar("T")
 
 Work: TypeAlias = Iterator[None]
 
 _PIECE_NS: Final = 10_000_000
+_GROUP: Final = 32
+
+
+def in_groups(items: Iterable[T]) -> Iterator[list[T]]:
+    """Yield the items in short lists. A pause after each word would cost more than the word."""
+    rest = iter(items)
+    while group := list(islice(rest, _GROUP)):
+        yield group
 
 
 def do_piece(work: Work, clock_ns: Callable[[], int]) -> bool:

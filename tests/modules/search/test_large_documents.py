@@ -23,7 +23,7 @@ CREATE = (
     "$.numbers AS numbers NUMERIC $.places AS places GEO "
     "$.vectors[*] AS vectors VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2"
 )
-LARGE = 300
+LARGE = 3000
 
 
 def document(size: int) -> dict[str, Any]:
@@ -31,14 +31,14 @@ def document(size: int) -> dict[str, Any]:
         "text": " ".join(f"w{n}" for n in range(size)),
         "tags": ",".join(f"t{n}" for n in range(size)),
         "numbers": list(range(size)),
-        "places": [f"{n / 10},0" for n in range(size)],
+        "places": [f"{n / 100},0" for n in range(size)],
         "vectors": [[n] for n in range(size)],
     }
 
 
 @pytest.fixture
 def client() -> EngineClient:
-    """A client of a server on which about ten values take a whole time slice."""
+    """A client of a server on which about ten values, or ten groups of words, take a whole time slice."""
     client = SimServer(SimDisk(), TickingClock(1000), appendonly="no").client
     assert send(client, CREATE) == b"OK"
     return client
@@ -111,6 +111,15 @@ def test_the_analysis_of_any_long_text_can_pause(part: str) -> None:
 def test_the_analysis_of_many_texts_without_words_can_pause(text: str) -> None:
     index = TextIndex(parse_definition(b"items", b"SCHEMA text TEXT".split()))
     assert len(list(index.add(1, {b"text": [text] * LARGE}, "english"))) >= LARGE
+
+
+def test_a_change_of_an_unindexed_field_indexes_nothing(client: EngineClient) -> None:
+    for key in ("first", "second"):
+        client("JSON.SET", key, "$", json.dumps({"text": document(LARGE)["text"]}))
+        finish_work(client)
+    client("JSON.SET", "first", "$.views", 1)
+    assert as_dict(client("FT.INFO", "items"))[b"indexing"] == 0
+    assert client("FT.SEARCH", "items", "w1", "NOCONTENT") == [2, b"second", b"first"]
 
 
 def test_a_large_document_is_evicted_in_the_background(client: EngineClient) -> None:

@@ -88,7 +88,8 @@ class _Pager:
     def _ranking(self) -> list[int]:
         """Sort all hits. Ties are in the order of their last writes, which DESC reverses."""
         is_descending = self._request.is_descending
-        by_age = sorted(self._result.documents, reverse=is_descending)
+        last_write = self._result.index.last_writes.__getitem__
+        by_age = sorted(self._result.documents, key=last_write, reverse=is_descending)
         if self._request.sort_by is None:
             return sorted(by_age, key=self._result.scores.__getitem__, reverse=True)
         values = self._sort_values

@@ -13,13 +13,13 @@ Source: Manning, Raghavan and Schütze, sections 1.2 and 2.4.2.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from typing import Final, TypeAlias
 
 from sortedcontainers import SortedList
 
-from pyredis.modules.search.work import Work
+from pyredis.modules.search.work import Work, in_groups
 
 Positions: TypeAlias = tuple[int, ...]
 """Where a document has a term, counted in words and in ascending order. A tag has none."""
@@ -53,29 +53,32 @@ class InvertedIndex:
             + self._character_count
         )
 
-    def add(self, document: int, terms: Mapping[str, Sequence[int]]) -> Work:
+    def add(self, document: int, terms: Mapping[str, Positions]) -> Work:
         """Add a new document. O(its terms), and O(log vocabulary) for each new term."""
         self._terms_by_document[document] = tuple(terms)
-        for term, positions in terms.items():
-            if term not in self._postings:
-                self._postings[term] = {}
-                self._vocabulary.add(term)
-            self._postings[term][document] = tuple(positions)
-            self.posting_count += 1
-            self.position_count += len(positions)
-            self._character_count += len(term)
+        for group in in_groups(terms):
+            for term in group:
+                postings = self._postings.get(term)
+                if postings is None:
+                    postings = self._postings[term] = {}
+                    self._vocabulary.add(term)
+                positions = postings[document] = terms[term]
+                self.position_count += len(positions)
+            self.posting_count += len(group)
+            self._character_count += sum(map(len, group))
             yield
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present, and the terms that no other document has."""
-        for term in self._terms_by_document.pop(document, ()):
-            postings = self._postings[term]
-            self.posting_count -= 1
-            self.position_count -= len(postings.pop(document))
-            self._character_count -= len(term)
-            if not postings:
-                del self._postings[term]
-                self._vocabulary.remove(term)
+        for group in in_groups(self._terms_by_document.pop(document, ())):
+            for term in group:
+                postings = self._postings[term]
+                self.position_count -= len(postings.pop(document))
+                if not postings:
+                    del self._postings[term]
+                    self._vocabulary.remove(term)
+            self.posting_count -= len(group)
+            self._character_count -= sum(map(len, group))
             yield
 
     def postings(self, term: str) -> Postings:

@@ -9,13 +9,14 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Mapping
+from functools import lru_cache
 from typing import Final, NamedTuple
 
-from pyredis.modules.search.analysis import stem_of, stop_words_of, words_of
+from pyredis.modules.search.analysis import STEMMED_LENGTH_MAX, stem_of, stop_words_of, words_of
 from pyredis.modules.search.arguments import encode
-from pyredis.modules.search.indexes.inverted import InvertedIndex
+from pyredis.modules.search.indexes.inverted import InvertedIndex, Positions
 from pyredis.modules.search.schema import Definition, TextField
-from pyredis.modules.search.work import Work
+from pyredis.modules.search.work import Work, in_groups
 
 STEM_MARK: Final = "\0"
 """No word begins with this, since analysis drops control characters."""
@@ -70,21 +71,20 @@ class TextIndex:
     def add(self, document: int, texts: Mapping[bytes, list[str]], language: str) -> Work:
         """Add a new document, given the strings of its fields by name."""
         reader = _Reader(self.stop_words, language)
-        frequencies: defaultdict[str, int] = defaultdict(int)
+        frequencies: dict[str, int] = {}
         length = 0
         for field in self._fields:
-            terms = yield from reader.read(field, texts.get(field.name, ()))
-            if terms:
-                yield from self.by_field[field.name].add(document, terms)
-            word_weight = frequency_weight(field, "")
-            stem_weight = frequency_weight(field, STEM_MARK)
-            for term, positions in terms.items():
-                if term.startswith(STEM_MARK):
-                    frequencies[term] += stem_weight * len(positions)
-                else:
-                    frequencies[term] += word_weight * len(positions)
-                    length += word_weight * len(positions)
-                yield
+            words, stems = yield from reader.read(field, texts.get(field.name, ()))
+            if not words:
+                continue
+            yield from self.by_field[field.name].add(document, words | stems)
+            for terms, mark in ((words, ""), (stems, STEM_MARK)):
+                weight = frequency_weight(field, mark)
+                for group in in_groups(terms):
+                    for term in group:
+                        frequencies[term] = frequencies.get(term, 0) + weight * len(terms[term])
+                    yield
+            length += frequency_weight(field, "") * sum(map(len, words.values()))
         if frequencies:
             self._sizes[document] = Size(length, max(frequencies.values()))
             self.total_length += length
@@ -97,10 +97,11 @@ class TextIndex:
         for inverted in self.by_field.values():
             terms.update(inverted.terms_of(document))
             yield from inverted.discard(document)
-        for term in terms:
-            self.document_frequencies[term] -= 1
-            if not self.document_frequencies[term]:
-                del self.document_frequencies[term]
+        for group in in_groups(terms):
+            for term in group:
+                self.document_frequencies[term] -= 1
+                if not self.document_frequencies[term]:
+                    self.document_frequencies.pop(term)
             yield
 
 
@@ -114,23 +115,44 @@ class _Reader:
 
     def read(
         self, field: TextField, texts: Iterable[str]
+    ) -> Generator[None, None, tuple[dict[str, Positions], dict[str, Positions]]]:
+        """``Work`` that returns the positions of each word, and those of each stem that differs."""
+        found = yield from self._number_words(field, texts)
+        words: dict[str, Positions] = {}
+        stems: dict[str, Positions] = {}
+        is_stemmed = not field.is_unstemmed
+        for group in in_groups(found):
+            for word in group:
+                positions = words[word] = tuple(found[word])
+                if not is_stemmed or len(word) > STEMMED_LENGTH_MAX:
+                    continue
+                if stem := _stem_term(word, self._language):
+                    if stem in stems:
+                        positions = tuple(sorted(stems[stem] + positions))
+                    stems[stem] = positions
+            yield
+        return words, stems
+
+    def _number_words(
+        self, field: TextField, texts: Iterable[str]
     ) -> Generator[None, None, Mapping[str, list[int]]]:
-        """``Work`` that returns the positions of each word, and of each stem that differs."""
         positions: defaultdict[str, list[int]] = defaultdict(list)
         position = self._next_position
         for text in texts:
-            words = [""] if field.indexes_empty and not text else words_of(text)
-            for word in words:
+            for group in in_groups([""] if field.indexes_empty and not text else words_of(text)):
+                for word in group:
+                    if word is not None and word not in self._stop_words:
+                        positions[word].append(position)
+                        position += 1
+                        self._next_position = position
                 yield
-                if word is None or word in self._stop_words:
-                    continue
-                positions[word].append(position)
-                if not field.is_unstemmed and len(encode(word)) >= _STEMMED_BYTES_MIN:
-                    stem = stem_of(word, self._language)
-                    if stem != word:
-                        positions[STEM_MARK + stem].append(position)
-                position += 1
-                self._next_position = position
             position += _ELEMENT_GAP - 1
             yield  # An array may have any number of strings without words.
         return positions
+
+
+@lru_cache(maxsize=65_536)  # the vocabulary of a large collection of texts
+def _stem_term(word: str, language: str) -> str:
+    """Return the term for the stem of a word, or "" if the word needs none."""
+    stem = stem_of(word, language) if len(encode(word)) >= _STEMMED_BYTES_MIN else word
+    return "" if stem == word else STEM_MARK + stem

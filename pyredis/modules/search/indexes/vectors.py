@@ -15,7 +15,7 @@ Source of the bound: Higham, "Accuracy and Stability of Numerical Algorithms" (2
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Any, Final, NamedTuple, TypeAlias
 
 import numpy as np
@@ -51,7 +51,9 @@ class _Estimates(NamedTuple):
 class VectorIndex:
     """The vectors of one field. A JSON document may have several; its nearest one counts."""
 
-    def __init__(self, field: VectorField) -> None:
+    def __init__(self, field: VectorField, tie_breaker: Callable[[int], int] = int) -> None:
+        """Create an empty index. ``tie_breaker`` ranks the IDs of documents at equal distances."""
+        self._tie_breaker = tie_breaker
         self._field = field
         self._format = np.dtype(_FORMATS[field.component_type])
         self._float = np.dtype("f8" if field.component_type is ComponentType.FLOAT64 else "f4")
@@ -188,15 +190,16 @@ class VectorIndex:
         return np.take(self._matrix[: len(self)] @ query, rows)
 
     def _refine(self, query: Array, rows: Array, limits: QueryLimits) -> dict[int, float]:
-        """Return the distances of the rows' documents, sorted by distance and then by ID."""
+        """Return the distances of the rows' documents, nearest first."""
         distances = np.empty(len(rows), self._float)
         block_rows = _BLOCK_COMPONENTS // len(query)
         for start in limits.timed(range(0, len(rows), block_rows)):
             block = slice(start, start + block_rows)
             distances[block] = self._exact_distances(query, rows[block])
         documents = [self._documents[row] for row in rows.tolist()]
+        ranks = list(map(self._tie_breaker, documents))
         found: dict[int, float] = {}
-        for at in limits.timed(np.lexsort((documents, distances)).tolist()):
+        for at in limits.timed(np.lexsort((ranks, distances)).tolist()):
             found.setdefault(documents[at], float(distances[at]))
         return found
 

@@ -75,7 +75,7 @@ class Result:
         """Return the documents: by distance after KNN, and otherwise by their last writes."""
         if isinstance(self._root, NearestNeighbors):
             return list(self._root.distances)
-        return sorted(self.documents)
+        return sorted(self.documents, key=self.index.last_writes.__getitem__)
 
     @cached_property
     def scores(self) -> Scores:
