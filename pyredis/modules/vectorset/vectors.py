@@ -11,7 +11,7 @@ import math
 from abc import ABC, abstractmethod
 from array import array
 from collections.abc import Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar, Final, NamedTuple, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
 from pyredis.base.starting import load
 from pyredis.modules.sketches import to_bytes
@@ -34,13 +34,8 @@ class _Numpy:
         return found
 
 
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-else:
-    np = _Numpy()
-
-Array: TypeAlias = "NDArray[Any]"
+np: Final = _Numpy()
+Array: TypeAlias = Any  # of numpy
 
 
 def singles(numbers: Iterable[float]) -> array[float]:

@@ -38,7 +38,7 @@ def document(size: int) -> dict[str, Any]:
 
 @pytest.fixture
 def client() -> EngineClient:
-    """A client of a server on which about ten values, or ten groups of words, take a whole time slice."""
+    """A client of a server on which about ten values or groups of words take a time slice."""
     client = SimServer(SimDisk(), TickingClock(1000), appendonly="no").client
     assert send(client, CREATE) == b"OK"
     return client

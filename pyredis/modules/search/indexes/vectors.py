@@ -197,7 +197,7 @@ class VectorIndex:
             block = slice(start, start + block_rows)
             distances[block] = self._exact_distances(query, rows[block])
         documents = [self._documents[row] for row in rows.tolist()]
-        ranks = list(map(self._tie_breaker, documents))
+        ranks = np.array(list(map(self._tie_breaker, documents)))
         found: dict[int, float] = {}
         for at in limits.timed(np.lexsort((ranks, distances)).tolist()):
             found.setdefault(documents[at], float(distances[at]))
