@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.base.system import files
 from pyredis.base.system.text import read_text
+from pyredis.cluster.server.bus_access import NO_SECRET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError
@@ -137,13 +138,9 @@ class ClusterServer(DataServer):
                 "(tls-port with tls-cluster) from 1 to 55535: the bus port is then 10000 higher.",
             )
             return False
-        if config.cluster_bus_port_protected_mode and not (
-            config.tls_cluster or config.cluster_secret
-        ):
-            self.log(
-                "warning",
-                "cluster-bus-port-protected-mode needs tls-cluster or cluster-secret, aborting.",
-            )
+        access = self.node.service.bus_access
+        if access.secret() is None:
+            self.log("warning", f"{NO_SECRET} Aborting.")
             return False
         try:
             self._bus = listen_tcp(
@@ -158,19 +155,18 @@ class ClusterServer(DataServer):
             self.log("warning", str(error))
             self.log("warning", f"Failed listening on port {port} (cluster), aborting.")
             return False
-        if config.cluster_secret:
+        if access.secret():
             self.log(
                 "notice",
-                "The cluster bus requires cluster-secret. Redis and Valkey nodes cannot join: a "
-                "mixed cluster must run without it.",
+                "The cluster bus admits only nodes with the same cluster-secret or password. "
+                "Redis and Valkey nodes cannot join.",
             )
-        elif any(map(is_exposed, self._bus)):
+        elif access.admits_other_hosts() and any(map(is_exposed, self._bus)):
             self.log(
                 "warning",
-                f"WARNING: The cluster bus has no passwords. Any host that reaches port {port} "
-                "can join this cluster, read its keys and take its slots. Set cluster-secret or "
-                "tls-cluster, or use a firewall. "
-                "A cluster with Redis nodes must run without cluster-secret.",
+                f"WARNING: The cluster bus is open. Any host that reaches port {port} can join "
+                "this cluster, read its keys and take its slots. Set a password and "
+                "cluster-bus-port-protected-mode yes, or use tls-cluster or a firewall.",
             )
         return True
 

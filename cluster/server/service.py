@@ -36,6 +36,7 @@ from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.rules import heartbeats
 from pyredis.cluster.server import admin, keys
 from pyredis.cluster.server.admission import Admission
+from pyredis.cluster.server.bus_access import BusAccess
 from pyredis.cluster.server.secret import Authenticator
 from pyredis.cluster.server.shard_copy import ShardCopy
 from pyredis.cluster.server.shutdown_failover import ShutdownFailover
@@ -114,7 +115,8 @@ class Service(StateMachineComponent):
         self._is_started = False
         self._announced_ms = 0  # when the last PONGs were sent from inside a script
         node.scripting.on_slow_script = lambda run: self._announce_life()
-        self._authenticator = Authenticator(engine) if engine.config.cluster_secret else None
+        self.bus_access = BusAccess(node)
+        self.authenticator = Authenticator(engine, self.bus_access)
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, wanted=True)
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, wanted=True)
         engine.cron_jobs.append(self._limit_links)
@@ -136,14 +138,12 @@ class Service(StateMachineComponent):
 
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
-        events = self._authenticator.incoming(event) if self._authenticator else (event,)
-        for each in events:
+        for each in self.authenticator.incoming(event):
             self._perform_step(self.machine.step(self.engine.monotonic_ms, each))
 
     def take_actions(self) -> list[LinkAction]:
-        """Return and clear the buffered link actions, sealed if there is a ``cluster-secret``."""
-        actions = super().take_actions()
-        return self._authenticator.outgoing(actions) if self._authenticator else actions
+        """Return and clear the buffered link actions, sealed where a link has a secret."""
+        return self.authenticator.outgoing(super().take_actions())
 
     def deadline(self) -> int | None:
         """Return when the next ``Tick`` is due, as cached after the state machine's last step."""

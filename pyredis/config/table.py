@@ -581,14 +581,14 @@ class Settings:
     cluster_secret: str = special(  # pyredis only: see cluster/server/secret.py
         Text(unset_by_empty=True, check=check.cluster_secret),
         "",
-        change=AT_START,
         sensitive=True,
-        note="Keeps strangers off the cluster bus. The same on all nodes, so none can be Redis.",
+        note="What the cluster bus asks its peers for, in place of the password. The same on all "
+        "nodes, so none can be Redis.",
     )
     cluster_bus_port_protected_mode: bool = yes_no(
-        default=False,
-        change=AT_START,
-        note="Refuse to start with neither tls-cluster nor cluster-secret.",
+        default=True,
+        note="The cluster bus obeys the password and protected mode, as the client port does. "
+        "With a password and without tls-cluster, Redis nodes can join only if this is no.",
     )
     cluster_replica_validity_factor: int = number(10, aliases=("cluster-slave-validity-factor",))
     cluster_replica_no_failover: bool = yes_no(

@@ -24,7 +24,6 @@ from typing import Final, Literal, NamedTuple, get_args
 from pyredis.base.quorum import majority
 from pyredis.base.system import files, processes
 from pyredis.base.system.interpreter import python_command
-from pyredis.cluster.server.secret import from_password
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError
 from pyredis.persistence.aof.position import Position
@@ -402,8 +401,6 @@ def node_lines(settings: Settings, primary: str) -> list[str]:
     lines += [*_access(settings), _line("masterauth", settings.password)]
     if settings.role == "cluster":
         lines.append(_line("cluster-announce-hostname", settings.name))
-        if not settings.tls_dir:  # the bus ignores requirepass; first, so that cluster.conf wins
-            lines.insert(0, f"cluster-secret {from_password(os.fsencode(settings.password))}")
     elif settings.sentinels:
         lines.append(_line("replica-announce-ip", settings.host))
         lines.append("aof-position-enabled yes")

@@ -19,7 +19,7 @@ from redis.cluster import ClusterNode, RedisCluster
 
 from pyredis.base.system import files
 from pyredis.cluster.server.process import InUseError, NodesFile, is_exposed
-from pyredis.local import HOST, StartError, free_cluster_port
+from pyredis.local import HOST, free_cluster_port
 from pyredis.local.cluster import is_served
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.server.net.listeners import Listener
@@ -208,7 +208,6 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
     lines = [
         "tls-cluster yes",
         "tls-auth-clients no",
-        "cluster-bus-port-protected-mode yes",
         f"tls-ca-cert-file {tmp_path}/ca.pem",
         f"tls-cert-file {tmp_path}/node.pem",
         f"tls-key-file {tmp_path}/node.pem",
@@ -244,16 +243,11 @@ def test_a_bus_with_tls_and_replicas_without(tmp_path: Path) -> None:
             assert link.recv(1) == b"", "without a certificate the link ends"
 
 
-def test_a_bus_without_tls_causes_a_warning_or_is_refused(tmp_path: Path) -> None:
+def test_only_a_bus_without_tls_beyond_loopback_is_exposed() -> None:
     for host, tls in ("0.0.0.0", False), ("0.0.0.0", True), (HOST, False):
         with socket.socket() as sock:  # it never listens
             sock.bind((host, 0))
             assert is_exposed(Listener(sock, tls=tls)) == (host != HOST and not tls)
-    with (
-        pytest.raises(StartError, match="protected-mode needs tls-cluster"),
-        nodes(tmp_path, [OURS], "cluster-bus-port-protected-mode yes"),
-    ):
-        pass
 
 
 @pytest.mark.slow

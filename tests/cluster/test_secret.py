@@ -1,4 +1,4 @@
-"""``cluster-secret``: a stranger on the bus port can neither join nor influence a cluster."""
+"""With a secret, a stranger on the bus port can neither join nor influence a cluster."""
 
 from __future__ import annotations
 
@@ -32,13 +32,13 @@ class End:
     def __init__(self, *, is_inbound: bool, secret: str = SECRET, seed: int = 0) -> None:
         self.log: list[str] = []
         self.engine: Any = SimpleNamespace(
-            config=SimpleNamespace(cluster_secret=secret),
             rng=Random(2 * seed + is_inbound),
             now_ms=0,
             monotonic_ms=0,
             log=lambda level, text: self.log.append(text),
         )
-        self.layer = Authenticator(self.engine)
+        access: Any = SimpleNamespace(secret=secret.encode)
+        self.layer = Authenticator(self.engine, access)
         self.sent = b""
         self.is_closed = False
         self.events = self.layer.incoming((Accepted if is_inbound else Connected)(1, ADDRESS))
@@ -78,7 +78,8 @@ def test_a_wrong_secret_gets_nothing_but_a_nonce() -> None:
     client, server = linked("another-long-secret")
     assert (server.seen(), client.seen(), server.is_closed) == ([Lost], [], True)
     assert len(server.sent) == HELLO_BYTES
-    assert server.log == ["Closing a cluster bus link: 10.0.0.9:1 has a different cluster-secret"]
+    (line,) = server.log
+    assert line.startswith("Closing a cluster bus link: 10.0.0.9:1 has a different secret. All ")
 
 
 @pytest.mark.parametrize("side", [0, 1])

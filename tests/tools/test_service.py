@@ -111,12 +111,8 @@ def test_only_a_replica_gets_replicaof() -> None:
     assert 'masterauth "two \\"words\\""' in node_lines(NODE, "a")
 
 
-def test_the_password_protects_a_bus_without_tls() -> None:
+def test_the_bus_uses_tls_too() -> None:
     node = NODE._replace(role="cluster")
-    nodes = node, node._replace(name="b"), node._replace(password="other")
-    own, peers, strangers = (node_lines(each, "")[0] for each in nodes)
-    assert own.startswith("cluster-secret ")
-    assert own == peers != strangers
     assert "tls-cluster yes" in node_lines(node._replace(tls_dir="tls"), "")
 
 

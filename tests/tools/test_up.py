@@ -70,18 +70,6 @@ def test_directives_go_to_the_data_servers_and_the_password_to_all() -> None:
     assert 'sentinelPassword: "x"' in javascript
 
 
-def test_a_password_also_protects_the_bus() -> None:
-    def secrets(*words: str) -> list[str]:
-        nodes = options.parse("up", "cluster", words, "")[0].layout().nodes
-        return [line for node in nodes for line in node.directives if "cluster-secret" in line]
-
-    first = secrets("--requirepass", "x")
-    assert first == [first[0]] * 6 != secrets("--requirepass", "x"), "It is random."
-    assert len(secrets("--host", "127.0.0.1", "--bind", "0.0.0.0", "--protected-mode", "no")) == 6
-    assert not secrets()
-    assert not secrets("--requirepass", "x", "--server", sys.executable), "Redis would refuse it"
-
-
 @pytest.mark.parametrize("is_pyredis", [True, False])
 def test_sentinels_get_the_directives_for_failovers_and_the_log(is_pyredis: bool) -> None:
     words = "--ha-extensions none --ha-data-wait 500 --loglevel debug --maxclients 9".split()

@@ -120,7 +120,6 @@ def test_metrics_stay_on_loopback() -> None:
     ("arguments", "warning"),
     [
         (f"cluster --host box --server {shlex.quote(sys.executable)}", "the cluster bus is open"),
-        ("cluster --host box --cluster-secret ''", "the cluster bus is open"),
         ("cluster --host gateway --bind 0.0.0.0", "gateway is not an address of the nodes"),
         ("sentinel --host laptop", "laptop is 127.0.0.1 here, which other machines cannot reach"),
     ],

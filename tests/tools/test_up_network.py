@@ -166,11 +166,10 @@ def test_clients_follow_a_cluster_that_strangers_cannot_join(
         return machines.other in run(capsys, "up node-2: CLUSTER NODES")
 
     with meeting(machines, tmp_path / "stranger"):
-        until(lambda: "has no cluster-secret" in run(capsys, "up logs node-2"), LIMIT_S, "refused")
+        until(lambda: "has no secret" in run(capsys, "up logs node-2"), LIMIT_S, "refused")
         assert not is_known()
-    _, secret = run(capsys, "up node-2: CONFIG GET cluster-secret").split()
-    with meeting(machines, tmp_path / "friend", f"cluster-secret {secret}"):
-        until(is_known, LIMIT_S, "the same steps succeed with the secret")
+    with meeting(machines, tmp_path / "friend", f"requirepass {PASSWORD}"):
+        until(is_known, LIMIT_S, "the same steps succeed with the password")
 
 
 @contextlib.contextmanager

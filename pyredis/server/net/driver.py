@@ -46,7 +46,13 @@ from pyredis.base.interfaces.machine import (
     Send,
 )
 from pyredis.base.system.sockets import error_text, keep_alive
-from pyredis.server.net.connection import close_notify, end_input, format_address, has_given_up
+from pyredis.server.net.connection import (
+    close_notify,
+    end_input,
+    format_address,
+    has_given_up,
+    is_loopback,
+)
 from pyredis.server.net.listeners import Listener
 from pyredis.server.net.poller import READABLE, WRITABLE, Poller
 from pyredis.server.net.resolver import Resolver
@@ -420,7 +426,8 @@ class Link:
         except OSError as error:  # the peer has already disconnected
             self.report_lost(_reason(error))
             return
-        ends = Address(format_address(*peer[:2]), format_address(*local[:2]), self.fd)
+        names = format_address(*peer[:2]), format_address(*local[:2])
+        ends = Address(*names, self.fd, loopback=is_loopback(peer[0]))
         opened = Accepted if self._is_inbound else Connected
         self._driver.report(opened(self.number, ends))
 

@@ -18,7 +18,7 @@ from pyredis.local.cluster import is_converged
 from pyredis.protocol.client.blocking import Client, Target
 from pyredis.protocol.nodes import SLOTS
 from pyredis.tools.cluster.inspector import Inspector
-from pyredis.tools.cluster.joining import connect, resolve, wait_for
+from pyredis.tools.cluster.joining import connect, resolve, wait_for, wait_until_met
 from pyredis.tools.cluster.members import add_node, forget_everywhere, wait_for_failover
 from pyredis.tools.cluster.views import View, read_view, uncovered
 from pyredis.tools.console import ToolError, confirm, format_table, reading_replies
@@ -203,10 +203,10 @@ def _join(nodes: Sequence[_Node], primaries: Sequence[_Node], timeout_s: float) 
             own = other.view.myself
             node.client.call("CLUSTER", "MEET", other.ip, own.port, own.bus_port)
     ids = {node.id for node in nodes}
-    wait_for(
+    wait_until_met(
         lambda: all(node.read_view().lines.keys() == ids for node in nodes),
+        [node.client for node in nodes],
         timeout_s,
-        "all nodes know each other. Are their bus ports open, and is cluster-secret the same?",
     )
     for node in nodes:
         if node.primary is not None and not node.view.myself.primary_id:

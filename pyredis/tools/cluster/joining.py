@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from pyredis.local.waiting import WaitTimeoutError, wait_until
@@ -12,6 +12,7 @@ from pyredis.protocol.client.blocking import Client, ResponseError, Target, Tran
 from pyredis.tools.console import ToolError
 
 POLL_S: Final = 0.2
+_REFUSED_S: Final = 3.0  # A refusal that has lasted so long is not that of a passing stranger.
 
 
 def resolve(host: str) -> str:
@@ -60,3 +61,31 @@ def wait_for(condition: Callable[[], bool], timeout_s: float, what: str) -> None
         wait_until(holds, timeout_s, what, POLL_S)
     except WaitTimeoutError as error:
         raise ToolError(str(error)) from error
+
+
+def wait_until_met(have_met: Callable[[], bool], nodes: Sequence[Client], timeout_s: float) -> None:
+    """Wait for the end of the handshakes. Raises ToolError, early if a bus refuses its peers."""
+    unrefused_s = time.monotonic()
+
+    def holds() -> bool:
+        nonlocal unrefused_s
+        if have_met():
+            return True
+        refusal = next(filter(None, map(_bus_refusal, nodes)), "")
+        if not refusal:
+            unrefused_s = time.monotonic()
+        elif time.monotonic() - unrefused_s > _REFUSED_S:
+            raise ToolError(refusal)
+        return False
+
+    wait_for(holds, timeout_s, "all nodes know each other. Are their bus ports open?")
+
+
+def _bus_refusal(node: Client) -> str:
+    """Return why a node's bus has just refused a peer, or "". Redis does not know the question."""
+    reply = node.request("CLUSTER", "WHY")
+    topics = dict(zip(reply[::2], reply[1::2], strict=False)) if isinstance(reply, list) else {}
+    if not isinstance(refusal := topics.get(b"bus"), bytes):
+        return ""
+    reason = refusal.decode("utf-8", "replace")
+    return f"The cluster bus of {node.target.name} refuses a node: {reason}"

@@ -13,7 +13,7 @@ from pyredis.protocol.client import error_texts
 from pyredis.protocol.client.blocking import Client, ResponseError, Target
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.inspector import Inspector
-from pyredis.tools.cluster.joining import connect, resolve, wait_for
+from pyredis.tools.cluster.joining import connect, resolve, wait_for, wait_until_met
 from pyredis.tools.cluster.views import View, neediest_primary, query_view
 from pyredis.tools.console import ToolError, confirm
 from pyredis.tools.login import as_arguments, password_reminder
@@ -133,8 +133,8 @@ def _introduce(inspector: Inspector, client: Client, own: Line, ip: str, timeout
         # The slots of a node arrive later than its ID.
         return all(new.lines[view.myself.id].slots == view.myself.slots for view in old)
 
-    what = "all nodes know each other. Are their bus ports open, and is cluster-secret the same?"
-    wait_for(is_known, timeout_s, what)
+    members = [inspector.client(view.myself) for view in inspector.views]
+    wait_until_met(is_known, [client, *members], timeout_s)
 
 
 def _primary(inspector: Inspector, name: str) -> Line:

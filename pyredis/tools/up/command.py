@@ -286,12 +286,11 @@ def _warnings(group: Description, layout: Layout) -> Iterator[str]:
         return
     if site.is_exposed and not group.has_login:
         yield "there is no password, so whoever reaches the nodes can read and change all data."
-    has_secret = layout.is_pyredis and group.value_of("cluster-secret") != ""
-    if site.is_exposed and group.kind == "cluster" and not has_secret:
+    if site.is_exposed and group.kind == "cluster" and not layout.is_pyredis:
         _, bus_port = ports_of(layout.nodes[0])
         yield (
             f"the cluster bus is open: whoever reaches its ports, from {bus_port} on, can join "
-            "the cluster and take its data. Only pyredis has a cluster-secret."
+            "the cluster and take its data. Only pyredis protects it with the password."
         )
     if not site.is_direct and not layout.discovery_nodes:
         yield (

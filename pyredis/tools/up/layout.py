@@ -11,7 +11,6 @@ has that address and ``--bind`` does not say otherwise.
 from __future__ import annotations
 
 import itertools
-import secrets
 import socket
 from collections.abc import Iterable, Mapping, Sequence
 from types import MappingProxyType
@@ -205,7 +204,7 @@ class Layout(NamedTuple):
     def configured(self, lines: Iterable[str], password: str) -> Layout:
         """Return a copy whose nodes have those of these lines of redis.conf that concern them.
 
-        ``password`` protects every port: whoever can use a Sentinel or the bus controls the data.
+        ``password`` protects every port: whoever can use a Sentinel controls the data.
         """
         own = tuple(lines)
         monitoring = tuple(line for line in own if line.startswith(_SHARED_PREFIXES))
@@ -215,8 +214,6 @@ class Layout(NamedTuple):
             own = (f"masterauth {quoted(password)}", *own)
             for name in "requirepass", f"sentinel auth-pass {self.group_name}":
                 monitoring += (f"{name} {quoted(password)}",)
-        if self.kind == "cluster" and self.is_pyredis and (password or self.is_exposed):
-            own = (f"cluster-secret {secrets.token_hex(32)}", *own)
         if self.is_exposed and self.is_pyredis:
             own = (f"metrics-bind {HOST}", *own)
         login = Target(password=password)

@@ -1,0 +1,74 @@
+"""Who may use the cluster bus: by default, only those whom the client port admits.
+
+In Redis, whoever reaches the bus port can join the cluster, and take slots with their keys. Here
+the first row that applies decides about each new link. An open link is never asked again, just as
+a client stays logged in, so a password can change while the cluster runs.
+
+    this node has                          the peer
+    cluster-secret                         proves that secret (``secret.py``)
+    cluster-bus-port-protected-mode no     is admitted, as in Redis
+    tls-cluster                            has shown its certificate already
+    a password for its clients             proves a secret derived from masterauth or requirepass
+    protected-mode                         is admitted if it is on this host
+    none of these                          is admitted
+"""
+
+from __future__ import annotations
+
+import hmac
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+from pyredis.config.config import encode
+
+if TYPE_CHECKING:
+    from pyredis.node.node import DataNode
+
+NO_SECRET: Final = (
+    "Clients need a password, but the cluster bus has no secret to ask its peers for. Give all "
+    "nodes the same masterauth or cluster-secret, or use tls-cluster. To leave the bus open to "
+    "everybody, set cluster-bus-port-protected-mode no."
+)
+_ROUNDS: Final = 10_000
+
+
+@lru_cache(maxsize=8)
+def from_password(password: bytes) -> bytes:
+    """Return the secret for a password, which is also valid as a ``cluster-secret``.
+
+    Whoever sees a tag on the bus can test guesses of the password against it. The derivation,
+    PBKDF2, is slow on purpose. ``hashlib`` has it only with OpenSSL, which Pyodide lacks.
+    """
+    block, key = b"bus\0\0\0\1", 0
+    for _ in range(_ROUNDS):
+        block = hmac.digest(password, block, "sha256")
+        key ^= int.from_bytes(block, "big")
+    return b"%064x" % key
+
+
+class BusAccess:
+    """The rules above, applied to a node's current settings and users."""
+
+    def __init__(self, node: DataNode) -> None:
+        self._node = node
+        self._config = node.engine.config
+
+    @property
+    def _follows_client_port(self) -> bool:
+        return self._config.cluster_bus_port_protected_mode and not self._config.tls_cluster
+
+    def secret(self) -> bytes | None:
+        """Return the secret that a new link must prove: b"" for none, and None if it is missing."""
+        config, acl = self._config, self._node.acl
+        if config.cluster_secret or acl.open or not self._follows_client_port:
+            return encode(config.cluster_secret)
+        if config.masterauth:
+            return from_password(encode(config.masterauth))
+        # An ACL file or ACL SETUSER may have revoked this password.
+        if config.requirepass and acl.default.accepts(encode(config.requirepass)):
+            return from_password(encode(config.requirepass))
+        return None
+
+    def admits_other_hosts(self) -> bool:
+        """Return whether a bus without a secret accepts links from other hosts."""
+        return not (self._follows_client_port and self._config.protected_mode)
