@@ -21,7 +21,12 @@ from tests.support.group import Group, Member, Wire
 FIRST, LAST = 100, 109  # The source owns the slots up to 8191.
 NAMES = ("source", "source-replica", "target", "target-replica")
 MIGRATION_LINKS = 1_000_000  # is added to their numbers, to tell them from those of replication
-SETTINGS = {"cluster_node_timeout": 10**9, "repl_diskless_sync_period": 0, "ha_extensions": "none"}
+SETTINGS = {
+    "cluster_node_timeout": 10**9,
+    "repl_diskless_sync_period": 0,
+    # The default, except for ``addresses``, with which a full sync waits for an answer on the bus.
+    "ha_extensions": "fast-detection,full-disk,keep-keys,open-slots",
+}
 
 
 def key(name: object, slot: int = FIRST) -> bytes:

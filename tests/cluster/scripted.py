@@ -247,7 +247,7 @@ class Node:
         return "".join(lines) + f"vars currentEpoch {rig.CURRENT_EPOCH} lastVoteEpoch 0\n"
 
     def _start(self) -> None:
-        config = Config(stands_in=True)
+        config = Config()
         config.cluster_enabled = True
         config.set([(name.replace("_", "-"), str(value)) for name, value in self._settings.items()])
         ports = Ports(self.clock, Random(1), self.disk, ManualChildren(auto=True), MemoryFiles())

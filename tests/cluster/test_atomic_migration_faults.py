@@ -128,7 +128,8 @@ def test_a_full_sync_tells_of_trimming_that_belongs_to_no_task(
 
 
 def test_no_slot_stays_hidden_on_a_replica_that_hears_the_claim_late() -> None:
-    shards = Shards(replicas=True)
+    """``open-slots`` hides it until a later heartbeat of the primary (``test_claim_rules.py``)."""
+    shards = Shards(replicas=True, ha_extensions="none")
     shards.fill()
     shards.deaf.add(shards.source_replica)
     shards.move()

@@ -98,12 +98,21 @@ def test_a_blocked_client_stays_until_its_slot_has_a_new_owner() -> None:
 
 def test_a_slot_that_comes_back_has_none_of_its_old_keys(source: Node) -> None:
     source("SET", KEY_A_OTHER_SLOT, 1)
-    source.primary_b.claim(SLOT_0, NEXT_EPOCH)
-    assert source("GET", PRESENT[0]) == source.primary_b.moved(0)
-    source("CLUSTER", "SETSLOT", 0, "IMPORTING", source.primary_b.id)
+    source.primary_c.claim(SLOT_0, NEXT_EPOCH)
+    assert source("GET", PRESENT[0]) == source.primary_c.moved(0)
+    source("CLUSTER", "SETSLOT", 0, "IMPORTING", source.primary_c.id)
     source("CLUSTER", "SETSLOT", 0, "NODE", source.me.id)
     assert source("GET", PRESENT[0]) is None
     assert source("KEYS", "*") == [KEY_A_OTHER_SLOT]
+
+
+@pytest.mark.parametrize(("extensions", "kept"), [("none", 0), ("all", len(PRESENT))])
+def test_only_keep_keys_saves_the_keys_that_had_not_moved_when_the_target_claimed(
+    source: Node, extensions: str, kept: int
+) -> None:
+    source("CONFIG", "SET", "ha-extensions", extensions)
+    source.primary_b.claim(SLOT_0, NEXT_EPOCH)
+    assert source("CLUSTER", "COUNTKEYSINSLOT", 0) == kept
 
 
 def test_a_slot_that_comes_back_is_not_migrating_any_more(source: Node) -> None:
@@ -202,6 +211,8 @@ def test_a_client_stays_blocked_on_the_target_until_the_import_is_given_up(targe
 
 
 def test_the_target_announces_its_new_slot_once_with_a_new_epoch(target: Node) -> None:
+    target.replica_b.inbox.clear()
+    target("CONFIG", "SET", "ha-extensions", "none")  # ``open-slots`` tells the replicas again.
     target("CLUSTER", "SETSLOT", 0, "NODE", target.me.id)
     target.wait(CRON_MS)
     for peer in target.peers:
@@ -223,6 +234,7 @@ def test_a_further_import_takes_a_new_epoch_only_if_ours_is_not_the_largest(targ
 
 
 def test_a_claim_that_was_ignored_during_an_import_counts_after_it(target: Node) -> None:
+    target("CONFIG", "SET", "ha-extensions", "none")  # ``open-slots`` does not ignore it.
     target.primary_c.claim(SLOT_0, NEXT_EPOCH)
     assert target("GET", KEY_A) == target.primary_a.moved(0)
     target("CLUSTER", "SETSLOT", 0, "STABLE")

@@ -199,7 +199,7 @@ def test_a_restart_does_not_spend_the_vote_of_the_current_epoch() -> None:
 
 
 def test_a_node_that_cannot_save_its_vote_exits_without_sending_it() -> None:
-    node = Node("primary_c")
+    node = Node("primary_c", ha_extensions="none")
     node.shell.is_full = True
     assert not node.replica_a1.gets_vote(NEXT_EPOCH, FORCEACK)
     assert node.server.engine.exit_status == 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.base.interfaces.machine import Send
+from pyredis.base.interfaces.machine import Connected, Send
 from pyredis.cluster.model import messages, slots
 from pyredis.cluster.model.packets import decode
 from pyredis.cluster.model.slots import ALL, slot_of
@@ -151,6 +151,7 @@ def test_a_write_that_failed_is_tried_again() -> None:
     other = add_known_node(node, "a")
     shell.is_full = True
     vote = Send(7, b"a vote")
+    service.authenticator.incoming(Connected(vote.link, None))
     service.cluster.after_save[vote.link] = vote
     service.cluster.changed(is_urgent=True)
     service.finish()
@@ -298,7 +299,7 @@ def test_a_slow_script_sends_four_pongs_in_a_node_timeout(
     node, clock = serving()
     client, other, sent = EngineClient(node, clock), add_known_node(node, "a"), []
     node.service.cluster.bus.open(clock.monotonic_ms, other, other.host, tls=False)
-    other.link.is_open = True
+    node.service.deliver(Connected(other.link.number, None))
     client("CONFIG", "SET", "cluster-node-timeout", 2000, "busy-reply-threshold", threshold_ms)
     client("ECHO", "first use")
     monkeypatch.setattr(node.engine.table.entries["ECHO"], "handler", lambda *_: clock.advance(100))

@@ -200,7 +200,8 @@ def test_only_the_stream_changes_the_keys_of_a_replica_whoever_owns_their_slots(
     node.replicate("SET", KEY_A, 1)
     node.replicate("SET", KEY_B, 1)
     node.primary_c.claim(SLOT_0, NEXT_EPOCH)
-    assert node("DBSIZE") == 2
+    assert set(node.server.engine.ks.dbs[0].data) == {KEY_A, KEY_B}
+    assert node("KEYS", "*") == [KEY_B], "open-slots hides what the primary is about to delete"
 
 
 def test_clients_are_offered_a_replica_from_its_first_data_until_it_fails() -> None:

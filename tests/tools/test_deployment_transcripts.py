@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import secrets
 import socket
 import tempfile
 from contextlib import suppress
@@ -127,7 +126,6 @@ def test_up(shell: Shell) -> None:
     shell.patch(
         control, "nodes_of", lambda home: [control.NodeEntry("node-1", "a", ports[home.name])]
     )
-    shell.patch(secrets, "token_hex", lambda size: "f" * 2 * size)
     shell.patch(options.shutil, "which", lambda name: name if os.path.exists(name) else None)
     modules = {each.__name__.rpartition(".")[2]: each for each in UP_MODULES}
     shell.play("up", **modules, show=show, request=request, os=os, Path=Path)
