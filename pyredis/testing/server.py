@@ -71,7 +71,8 @@ class ServerHandle(Endpoint):
             current.servers[self._port] = self
         scheme = "rediss" if self._uses_tls else "redis"
         # Without a user name, redis-cli 7.0 would log in as the user "".
-        login = f"default:{quote(config.requirepass, safe='')}@" if config.requirepass else ""
+        password = quote(config.requirepass, safe="", errors="surrogateescape")
+        login = f"default:{password}@" if password else ""
         host = f"[{self._host}]" if ":" in self._host else self._host
         self._url = f"{scheme}://{login}{host}:{self._port}/0"
 

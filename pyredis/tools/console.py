@@ -16,7 +16,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, BinaryIO, Final, NoReturn, TextIO
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, NoReturn, TextIO
 
 from pyredis.base.system import files, signals
 from pyredis.protocol.client.blocking import ClientError
@@ -123,6 +123,34 @@ def format_table(rows: Iterable[Sequence[str]], align: str) -> str:
 
 class Arguments(argparse.ArgumentParser):
     """An argument parser that exits with status 1 on a usage error, as Redis' tools do."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Parse as usual, but let a value such as a password begin with a hyphen."""
+        return super().parse_known_args(self._with_values_joined(args), namespace)
+
+    def option_named(self, word: str) -> argparse.Action | None:
+        """Return the option that a word such as ``--port`` or ``--port=1`` names, if any."""
+        name = word.partition("=")[0] if word.startswith("--") else word
+        return self._option_string_actions.get(name)
+
+    def _with_values_joined(self, words: Sequence[str]) -> list[str]:
+        """Turn ``-a -xyz`` into ``-a=-xyz``, since argparse takes ``-xyz`` for an option."""
+        takes_rest = any(
+            each.nargs in (argparse.REMAINDER, argparse.PARSER) for each in self._actions
+        )
+        joined: list[str] = []
+        waiting = None  # the option before this word, if it can still take a value
+        for at, word in enumerate(words):
+            option = self.option_named(word)
+            is_command = takes_rest and waiting is None and not word.startswith("-")
+            if is_command or word == "--":
+                return [*joined, *words[at:]]
+            if waiting and waiting.nargs is None and word.startswith("-") and option is None:
+                joined[-1] += f"={word}"
+            else:
+                joined.append(word)
+            waiting = option if option and option.nargs != 0 and "=" not in word else None
+        return joined
 
     def error(self, message: str) -> NoReturn:
         """Print the usage and the message, and exit."""

@@ -125,9 +125,8 @@ def as_arguments(target: Target) -> str:
 
     They are quoted for a shell. They never include the password; see ``password_reminder``.
     """
-    words = [
-        f"unix://{quote(os.path.abspath(target.unix_path))}" if target.unix_path else target.name
-    ]
+    path = os.fsencode(os.path.abspath(target.unix_path))
+    words = [f"unix://{quote(path)}" if target.unix_path else target.name]
     if target.tls:
         words.append("--tls")
     if target.insecure:
@@ -240,19 +239,23 @@ def _with_url(target: Target, text: str) -> Target:
     if url.scheme not in ("redis", "rediss", "unix"):
         raise ToolError("A URL begins with redis://, rediss:// or unix://")
     files: dict[str, Any] = {}
-    for key, value in parse_qsl(url.query):
+    for key, value in parse_qsl(url.query, errors="surrogateescape"):
         if key not in _URL_FILES:
             raise ToolError(f"A URL cannot have {key}, only {', '.join(_URL_FILES)}")
         files[_URL_FILES[key]] = value
     return target._replace(
         host=url.hostname or target.host,
         port=port or target.port,
-        unix_path=unquote(url.path) if url.scheme == "unix" else "",
-        user=unquote(url.username or "") or target.user,
-        password=unquote(url.password or "") or target.password,
+        unix_path=_unquoted(url.path) if url.scheme == "unix" else "",
+        user=_unquoted(url.username or "") or target.user,
+        password=_unquoted(url.password or "") or target.password,
         tls=target.tls or url.scheme == "rediss" or bool(files),
         **files,
     )
+
+
+def _unquoted(part: str) -> str:
+    return unquote(part, errors="surrogateescape")  # A password need not be UTF-8.
 
 
 def _member_named(name: str, port: int, host: str) -> tuple[Target, control.Description] | None:

@@ -241,7 +241,7 @@ def _fields(reply: list[Any]) -> dict[str, Any]:
 
 
 def _text(data: bytes) -> str:
-    return data.decode("utf-8", "replace")
+    return data.decode("utf-8", "surrogateescape")
 
 
 def main(arguments: list[str], program: str = "pyredis why") -> int:

@@ -30,6 +30,7 @@ from pyredis.node.info import Section, lines_of
 from pyredis.node.node import Node
 from pyredis.sentinel.machine import Event, Sentinel
 from pyredis.sentinel.model.actions import Exit, KillScript, Lines, Publish, Resolve, RunScript
+from pyredis.sentinel.model.events import MonitoringStarted
 from pyredis.sentinel.server import access, status
 
 Save = Callable[[Lines], None]
@@ -70,6 +71,7 @@ class Service(StateMachineComponent):
             KillScript: lambda action: shell.kill_script(action.job),
             Exit: lambda action: shell.exit(action.status),
         }
+        self.observers.append(self._check_name)
         self.schedule()
         engine.before_reply.set(BeforeReplyOrder.AOF, self.flush, wanted=True)
         engine.jobs.on_exit.append(self._end)
@@ -121,6 +123,14 @@ class Service(StateMachineComponent):
         text = "WARNING: this Sentinel cannot write its configuration file: "
         self.engine.log("warning", f"{text}{self.save_error}")
         self.machine.saved(self.save_error)
+
+    def _check_name(self, event: object) -> None:
+        if isinstance(event, MonitoringStarted) and "," in event.group:
+            text = (
+                f"WARNING: the Sentinels of '{event.group}' cannot find each other, because commas "
+                "separate the fields of their hello messages. Choose a name without a comma."
+            )
+            self.engine.log("warning", text)
 
     def _publish(self, action: Publish) -> None:
         self.engine.pubsub.publish(encode(action.channel), encode(action.message))

@@ -182,7 +182,7 @@ def test_hostile_links_get_one_message(sandbox: Open) -> None:
         (link("nodes a", seed="1e9"), "This link is damaged"),
         (link("nodes a", without=MARKUP), "This link is damaged"),
         (link("x" * 70_000), "This link is damaged"),
-        (link("cluster 26 x 50"), "at most 30 hosts"),
+        (link("cluster 26 x 5"), "at most 30 hosts"),
         (link("nodes a\nconfig a: include /etc/passwd"), "Line 2: expected a directive"),
         (link(MARKUP), MARKUP[:20]),
     ]:

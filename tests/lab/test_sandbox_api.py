@@ -138,7 +138,7 @@ def test_an_earlier_partition_applies_to_a_new_client() -> None:
         ({"scenario": "nodes a\nat 1s kill \ud800"}, "Line 2: "),
         ({"scenario": "nodes a\nconfig a: maxmemory much"}, "Line 2: "),
         ({"scenario": "#" * 30_000}, "20,000 characters"),
-        ({"scenario": "cluster 26 x 50"}, "30 hosts"),
+        ({"scenario": "cluster 26 x 5"}, "30 hosts"),
         ({"scenario": "nodes a\nend 100h"}, "a length of 10m"),
         ({"scenario": "nodes a\nevery 1ms until 3s heal"}, "2000 steps"),
         ({"scenario": "nodes a\nfaults random every 1ms..1ms until 3s: kill"}, "2000 steps"),

@@ -239,6 +239,24 @@ def test_a_worker_can_use_the_server_while_it_shuts_down(up: Wrapper, name: str)
 
 
 @pytest.mark.slow
+def test_the_default_port_is_suggested_if_no_client_has_connected(up: Wrapper) -> None:
+    for group in ("", "sentinel --replicas 1 --sentinels 1"):
+        assert "no client has connected" in up.run(*group.split(), "--", "false").errors
+    assert up.run("--", "true").errors == ""
+
+
+@pytest.mark.slow
+def test_a_colon_in_the_temporary_directory_is_refused(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "a:b").mkdir()
+    command = [sys.executable, "-m", "pyredis.tools.cli", "up", "--", "true"]
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "a:b"))
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+    assert (ended.returncode, "choose another TMPDIR" in ended.stderr) == (1, True)
+
+
+@pytest.mark.slow
 def test_standalone_server_has_the_given_port_and_no_other_client(up: Wrapper) -> None:
     port = str(local.free_port())
     ended = up.run("--port", port, "--", "redis-cli", "-p", port, "client", "list")

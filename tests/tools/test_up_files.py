@@ -53,6 +53,12 @@ def test_lines_of_included_files_count_as_options() -> None:
     assert prepared("--include redis.conf --keep .") == expected
 
 
+@pytest.mark.parametrize("group", ["", "sentinel --port 7000", "cluster", "raft"])
+def test_the_stock_file_can_be_included(group: str) -> None:
+    Path("redis.conf").write_text("port 6379\npidfile /var/run/redis_6379.pid\ndir ./\nhz 10\n")
+    assert prepared(f"{group} --include redis.conf") == prepared(f"{group} --hz 10")
+
+
 @pytest.mark.parametrize(
     ("line", "arguments", "message"),
     [

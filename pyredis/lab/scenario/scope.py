@@ -24,6 +24,7 @@ _KEYWORDS: Final = """
 
 The keyword of a new condition need not be added: ``parse_condition`` can tell it from a name.
 """
+_NAMES_MAX: Final = 250  # A run's time grows with the square of the number of nodes.
 _QUOTED_MAX: Final = 60  # the maximum length of the input quoted in an error
 
 
@@ -84,6 +85,8 @@ class Scope:
             self.fail("a name that is not a keyword", name)
         if name in self.hosts() or name in self.colocated:
             self.fail("an unused name", name)
+        if len(self.hosts()) + len(self.colocated) >= _NAMES_MAX:
+            self.fail(f"at most {_NAMES_MAX} nodes, Sentinels, clients and hosts in all", name)
         return name
 
     def node(self, name: str) -> str:

@@ -104,6 +104,8 @@ class SentinelGroup(NamedGroup):
         check_count("sentinels", sentinels, 1)
         self._quorum = majority(sentinels) if quorum is None else quorum
         check_count("quorum", self._quorum, 1)
+        if "," in name:
+            raise UsageError("name must have no comma, or the Sentinels never find each other.")
         self._name = name
         self._ports = ports_from("port", port, 1 + replicas)
         self._sentinel_ports = ports_from("sentinel_port", sentinel_port, sentinels)

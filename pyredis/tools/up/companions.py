@@ -155,7 +155,7 @@ class Companions:
             env=variables,
         )
         try:
-            (process.folder / file).write_text(text, "utf-8")
+            (process.folder / file).write_text(text, "utf-8", "surrogateescape")
         except OSError as error:
             raise StartError(f"cannot configure {name}: {error.strerror}") from error
         process.launch()
@@ -185,7 +185,7 @@ class Companions:
         # Clients speak TLS with the servers themselves, so only the checks need a certificate.
         tls = f"check-ssl verify required ca-file {shlex.quote(login.ca_file)}"
         # Their handshake must end within the interval, also on a busy machine.
-        text = re.sub(r"check inter \w+", f"check inter 1s {tls}", text)
+        text = re.sub(r"check inter \w+", lambda _: f"check inter 1s {tls}", text)
         # This number of connections fits the smallest usual limit on open files.
         text = re.sub(r"maxconn \d+", "maxconn 400\n    stats socket unix@status", text)
         options = ("-db", "-f", "haproxy.cfg")

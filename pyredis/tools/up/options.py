@@ -9,7 +9,7 @@ import os
 import re
 import shlex
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Literal, NamedTuple, NoReturn
 
@@ -20,6 +20,7 @@ from pyredis.lab.scenario.tokenizer import parse_time
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.local import GROUP_NAME
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
+from pyredis.tools import console
 from pyredis.tools.console import ToolError
 from pyredis.tools.up.directives import Directive, resolved
 from pyredis.tools.up.layout import (
@@ -55,6 +56,9 @@ _PRODUCTION_DIRECTIVES: Final = (
     "metrics-port",
     "metrics-bind",
 )
+_STOCK_LINES: Final = (("dir", "./"), ("pidfile", "/var/run/redis_6379.pid"))
+"""Lines of Redis' own redis.conf that nobody has chosen. Each node gets its own places instead."""
+_NODES_MAX: Final = 150  # Each is a process of about 40 MB.
 _UNCHECKED_DIRECTIVES: Final = ("user", "rename-command", "loadmodule")
 _SHAPE_OPTIONS: Final = ("port", "replicas", "sentinels", "shards", "members")
 
@@ -127,7 +131,7 @@ _KINDS_BY_OPTION: Final = {name: kind for kind in reversed(KINDS) for name in KI
 }
 
 
-class Arguments(argparse.ArgumentParser):
+class Arguments(console.Arguments):
     """An argument parser that reports a usage error in one line, as a ToolError."""
 
     def error(self, message: str) -> NoReturn:
@@ -230,10 +234,15 @@ def parse(
             parser.error(f"a command must follow --, as in: {program} -- pytest")
         parser.set_defaults(command=command)
         words = words[:separator]
-    options, rest = parser.parse_known_args(list(_without_set(words)))
+    own, given = _split(parser, _without_set(words))
+    options, rest = parser.parse_known_args(own)
+    if rest:
+        parser.error(f"unrecognized argument: {rest[0]}")
     directives = []
     bind: list[str] = []
-    for directive in resolved(_directives(parser, rest)):
+    for directive in resolved(given):
+        if directive.place and (directive.name, *directive.values) in _STOCK_LINES:
+            continue
         if directive.name == "port":
             options.port = _included_port(parser, kind, directive, options.port)
         elif directive.name == "bind":
@@ -352,6 +361,8 @@ def _group_name(parser: Arguments, group: Description, given: str | None) -> str
 
 def _check_combination(parser: Arguments, group: Description, options: argparse.Namespace) -> None:
     """Refuse options that are valid alone, but not together."""
+    if group.kind == "cluster" and options.shards * (1 + options.replicas) > _NODES_MAX:
+        parser.error(f"a cluster may have {_NODES_MAX} nodes; use fewer --shards or --replicas")
     if group.kind == "raft" and options.server:
         parser.error("no other program can be a member of a Raft group; remove --server")
     if options.production and options.server:
@@ -425,18 +436,25 @@ def _without_set(words: Sequence[str]) -> Iterator[str]:
             yield word
 
 
-def _directives(parser: Arguments, words: Sequence[str]) -> list[Directive]:
-    """Read the words that are not options as directives."""
-    found: list[Directive] = []
+def _split(parser: Arguments, words: Iterable[str]) -> tuple[list[str], list[Directive]]:
+    """Return the words of the parser's options, and all others as directives.
+
+    A value may begin with hyphens, as a password or an ACL rule does, unless it names an option.
+    """
+    own: list[str] = []
+    directives: list[Directive] = []
+    values = own  # where the next value belongs
     for word in words:
-        if word.startswith("--"):
-            name, *value = word[2:].split("=", 1)
-            found.append(Directive(name.lower(), value))
-        elif found:
-            found[-1].values.append(word)
-        else:
-            parser.error(f"unrecognized argument: {word}")
-    return found
+        name, *value = word.removeprefix("--").split("=", 1)
+        is_awaited = values is not own and not values and name.lower() not in BY_NAME
+        if parser.option_named(word):
+            values = own
+        elif word.startswith("--") and not is_awaited:
+            values = value
+            directives.append(Directive(name.lower(), values))
+            continue
+        values.append(word)
+    return own, directives
 
 
 def _included_port(
@@ -447,6 +465,8 @@ def _included_port(
         port = KINDS[kind]["port"].parse(" ".join(directive.values))
     except argparse.ArgumentTypeError as error:
         parser.error(f"{directive.label}: {error}")
+    if given and port == DEFAULT_PORT:  # Redis' own redis.conf has this line.
+        return given
     if given not in (None, port):
         parser.error(
             f"{directive.label} is {port}, but the port is also set to {given}; remove one"

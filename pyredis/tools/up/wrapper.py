@@ -17,12 +17,14 @@ from typing import Final
 
 from pyredis.base.system.foreground import ForegroundCommand
 from pyredis.local import Member
+from pyredis.protocol.client.blocking import Client, ClientError
 from pyredis.testbed.group import exit_reason
 from pyredis.tools.console import ToolError, reason
 from pyredis.tools.up import control, programs
 from pyredis.tools.up.group import LOG_LINES
 from pyredis.tools.up.layout import DEFAULT_PORT, Layout, localhost_in_use
 from pyredis.tools.up.session import Plan, Session, open_session
+from pyredis.tools.up.watch import TIMEOUT_S
 
 # These exit statuses are those of a shell.
 _CANNOT_RUN: Final = 126
@@ -42,6 +44,7 @@ def run(plan: Plan) -> int:
             print(f"In a browser: {session.url}", file=sys.stderr)
         environment = _prepare_environment(session, plan)
         _warn_of_other_server(plan.layout)
+        connections = _count_connections(plan.layout)
         try:
             command = ForegroundCommand(plan.command, environment, session.group.watchdog)
         except OSError as error:
@@ -50,6 +53,8 @@ def run(plan: Plan) -> int:
         with contextlib.closing(command):
             status = _serve_until_exit(session, command)
         command.end_descendants(session.serve)
+        if 0 < status < _CANNOT_RUN and connections is not None:
+            _suggest_default_port(plan, connections)
         session.group.notice_last_exits()
     return status or int(session.group.has_failed)
 
@@ -64,6 +69,33 @@ def _warn_of_other_server(layout: Layout) -> None:
             f"will use that one. For such clients, stop it and add --port {DEFAULT_PORT}.",
             file=sys.stderr,
         )
+
+
+def _count_connections(layout: Layout) -> int | None:
+    """Return how many connections the data servers have accepted, or None if one does not say."""
+    total = 0
+    for node in layout.servers:
+        try:
+            with Client(node.target, TIMEOUT_S) as client:
+                total += int(client.info("stats")["total_connections_received"])
+        except (ClientError, KeyError):
+            return None
+    return total
+
+
+def _suggest_default_port(plan: Plan, connections: int) -> None:
+    """Say so if no client has connected since there were this many connections."""
+    layout = plan.layout
+    has_port = any(node.port == DEFAULT_PORT for node in layout.nodes)
+    if has_port or (plan.home / control.DEFAULT_PORT_FILE).exists():
+        return
+    if _count_connections(layout) == connections + len(layout.servers):  # Counting adds one each.
+        with contextlib.suppress(OSError):  # The terminal may be closed.
+            print(
+                "pyredis up: the command failed, and no client has connected. If it ignores "
+                f"REDIS_URL and expects the usual port, add --port {DEFAULT_PORT}.",
+                file=sys.stderr,
+            )
 
 
 def _report_exit(process: Member) -> None:
@@ -96,7 +128,8 @@ def _prepare_environment(session: Session, plan: Plan) -> dict[str, str]:
     except OSError as error:
         raise ToolError(f"Cannot prepare {plan.home}: {reason(error)}") from error
     # The search would pass over our programs in silence, and might find those of Redis.
-    if not all(os.access(each, os.X_OK) for each in folder.iterdir()):
+    is_searchable = os.pathsep not in str(folder)  # PATH has no way to quote its separator.
+    if not is_searchable or not all(os.access(each, os.X_OK) for each in folder.iterdir()):
         raise ToolError(f"Programs cannot run from {plan.home.parent}; choose another TMPDIR")
     path = os.pathsep.join([str(folder), *os.get_exec_path()])
     return {**os.environ, **session.variables(), **own, "PATH": path}
