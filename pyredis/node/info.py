@@ -261,7 +261,7 @@ def _memory_of_scripts(view: Overview, scripting: Scripting) -> str:
 def _persistence(node: DataNode) -> Text:
     saver = node.saver
     loader = node.loader
-    async_loading = node.replication.async_loading
+    async_loading = node.replication.receiver.async_loading
     report = node.child.report
     loading = loader.loading or async_loading
     last_load = loading or loader

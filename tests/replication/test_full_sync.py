@@ -446,7 +446,7 @@ def test_a_broken_transfer_or_stream_is_resumed_without_a_wait() -> None:
     primary("DEBUG", "POPULATE", 100)
     group.room = 500
     replica.follow(primary)
-    group.wait_until(lambda: replica.replication.incoming_snapshot, 500)
+    group.wait_until(lambda: replica.replication.receiver.snapshot, 500)
     group.room = None
     group.cut(replica, primary)
     assert replica.logged("Internal error in RDB")

@@ -463,14 +463,14 @@ def test_slowly_loading_replica_is_not_disconnected(settings: dict[str, str]) ->
         nonlocal intake_steps
         intake_steps += 1
 
-    replica.replication._load_snapshot = slow  # type: ignore[method-assign]
+    replica.replication.receiver.load = slow  # type: ignore[method-assign]
     replica.replication.deadline = replica.replication.replica.deadline  # type: ignore[method-assign]
     replica.follow(primary)
     group.wait(20_000)
     assert intake_steps
     assert primary.info("stats")["sync_full"] == "1"
     assert downstream_phases(primary) == [Phase.ONLINE]
-    del replica.replication._load_snapshot, replica.replication.deadline
+    del replica.replication.receiver.load, replica.replication.deadline
     group.wait_for_links()
     assert primary.info("stats")["sync_full"] == "1"
 

@@ -303,14 +303,14 @@ def test_link_loss_during_the_load_causes_no_second_full_sync() -> None:
     """The link is lost while a completely received snapshot is loading."""
     group = Group()
     primary, replica = before_full_sync(group, "disabled")
-    load = replica.replication._load_snapshot
-    replica.replication._load_snapshot = lambda: None  # type: ignore[method-assign]
+    load = replica.replication.receiver.load
+    replica.replication.receiver.load = lambda: None  # type: ignore[method-assign]
     replica.replication.deadline = lambda: None  # type: ignore[method-assign]
     replica.follow(primary)
     group.wait(1000)
     group.cut(replica, primary)
     primary("SET", "late", "1")
-    replica.replication._load_snapshot = load  # type: ignore[method-assign]
+    replica.replication.receiver.load = load  # type: ignore[method-assign]
     del replica.replication.deadline
     group.wait_for_links()
     assert replica("GET", "late") == b"1"
@@ -337,7 +337,7 @@ def test_key_load_delay_applies_to_each_key() -> None:
     keys = sum(len(db.data) for db in primary.engine.ks.dbs)
     replica.follow(primary)
     group.wait(500)
-    assert replica.replication.incoming_snapshot is not None
+    assert replica.replication.receiver.snapshot is not None
     assert replica.info()["master_sync_in_progress"] == "1"
     assert 2000 <= group.wait_for_links() <= keys * 50, "there is no delay after the last slice"
     assert replica.digest() == primary.digest()

@@ -91,7 +91,8 @@ def config_set(ctx: DataContext, *words: bytes) -> Reply:
         ctx.config.set(
             pairs,
             protected=allowed(ctx.config.enable_protected_configs, ctx),
-            loading=(ctx.node.loader.loading or ctx.node.replication.async_loading) is not None,
+            loading=(ctx.node.loader.loading or ctx.node.replication.receiver.async_loading)
+            is not None,
         )
     except ConfigLoadingError as error:
         raise Error(f"LOADING {error}") from error

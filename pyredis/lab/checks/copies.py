@@ -420,5 +420,5 @@ def _is_in_full_sync(replica: DataCopy, status: ReplicationStatus) -> bool:
     if status.link_up:
         return status != before  # The sync has ended in this batch.
     is_empty = not any(db.data for db in replica.node.engine.ks.dbs)
-    is_loading = replica.node.parts.replication.incoming_snapshot is not None
+    is_loading = replica.node.parts.replication.receiver.snapshot is not None
     return is_empty or is_loading or status.replid != before.replid

@@ -194,7 +194,7 @@ class FullSyncCheck:
 def comparable(parts: Parts) -> bool:
     """Return whether a server's replication ID and offset currently determine its data."""
     replication = parts.replication
-    if parts.loader.loading is not None or replication.incoming_snapshot is not None:
+    if parts.loader.loading is not None or replication.receiver.snapshot is not None:
         return False
     if parts.engine.role == "master":
         return replication.primary.backlog is not None

@@ -258,7 +258,7 @@ class TestReplicaDropsAWrite:
 
     def test_while_loading_a_snapshot(self, run: TrackedGroup) -> None:
         run.b.replication.link_up = False
-        run.b.replication.incoming_snapshot = 1
+        run.b.replication.receiver.snapshot = 1
         run.hold(run.b, 1)
         assert run.violations == []
         assert run.of["b"].replication.flushed == {"w": 0b01}

@@ -180,7 +180,7 @@ class TestWhoseOffsetDeterminesItsData:
 
     def test_not_while_loading(self, run: StubRun) -> None:
         run.a.parts.loader.loading = 1
-        run.b.replication.incoming_snapshot = 1
+        run.b.replication.receiver.snapshot = 1
         assert comparable(run.a.parts) is False
         assert comparable(run.b.parts) is False
 

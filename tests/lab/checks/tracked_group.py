@@ -56,7 +56,7 @@ class TrackedGroup(StubRun):
 def full_sync(run: TrackedGroup, node: StubDataNode, primary: StubDataNode, *writes: int) -> None:
     """Make a replica discard its data in two steps, and then load ``writes``."""
     node.follow(primary, is_synced=False)
-    node.replication.incoming_snapshot = 1
+    node.replication.receiver.snapshot = 1
     for kept in ((1,), ()):
         run.hold(node, *kept)
     node.follow(primary)
