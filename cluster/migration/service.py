@@ -133,9 +133,9 @@ class Migrations(StateMachineComponent):
             raise Error("ERR The destination node is not known here as another master")
         if self.engine.pause.active and self.outgoing is None:
             raise Error("NOTREADY Writes are paused on the source")
-        if self._service.is_guarded():
+        if self._service.guard_state():
             # The target would claim empty slots, whose keys a replica of ours still has.
-            raise Error("NOTREADY startup-guard: the source has started empty")
+            raise Error("NOTREADY startup-guard: the source may have lost data in a restart")
         is_failed = isinstance(task, Source) and task.state is State.FAILED
         request = task_id, moving, target.id
         if not (task and is_failed and (task.id, task.slots, task.target_id) == request):

@@ -71,8 +71,8 @@ class ServerQueries(Protocol):
     def offset(self) -> int:
         """Return the replication offset; 0 on a replica that has no usable data."""
 
-    def is_guarded(self) -> bool:
-        """Return whether ``startup-guard`` makes this primary refuse writes or replicas."""
+    def guard_state(self) -> str:
+        """Return what ``startup-guard`` does on this primary; "" if it refuses nobody."""
 
     def silence_ms(self) -> int | None:
         """Return how long this replica's primary has been silent; None if it was never reached."""

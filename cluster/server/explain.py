@@ -15,6 +15,7 @@ from pyredis.cluster.model import slots
 from pyredis.cluster.model.events import DownReason, Ineligibility
 from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules import availability, election, health
+from pyredis.replication.guard.guard import EXPLANATIONS
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
@@ -28,10 +29,6 @@ _INELIGIBLE: Final = {
     Ineligibility.NO_FAILOVER: "cluster-replica-no-failover is set",
 }
 _TAKEOVER: Final = "CLUSTER FAILOVER TAKEOVER promotes it without votes."
-_GUARDED: Final = (
-    "; it has restarted empty, and startup-guard protects its replicas. CLUSTER FAILOVER FORCE on "
-    "a replica keeps their keys; CONFIG SET startup-guard no on this node erases them."
-)
 _OVERRULED: Final = (Ineligibility.NO_FAILOVER, Ineligibility.DATA_TOO_OLD)
 
 
@@ -59,7 +56,7 @@ def why(cluster: Cluster) -> dict[bytes, object]:
     """
     unmet, explanation = first_unmet(cluster)
     answers: dict[str, str | list[str]] = {
-        "state": _state(cluster) + (_GUARDED if cluster.server.is_guarded() else ""),
+        "state": _state(cluster) + _guard(cluster),
         "failover": explanation,
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
@@ -75,7 +72,7 @@ def _findings(cluster: Cluster, unmet: Ineligibility | Wait) -> list[Finding]:
         Finding.CANNOT_FLAG_FAIL: _cannot_flag_fail(cluster, unmet),
         Finding.REFUSES_CLIENTS: not cluster.is_ok,
         Finding.SUSPECTS_NODE: bool(cluster.pfail_nodes),
-        Finding.GUARDED: cluster.server.is_guarded(),
+        Finding.GUARDED: bool(cluster.server.guard_state()),
     }
     return [finding for finding in Finding if applies[finding]]
 
@@ -96,6 +93,11 @@ def name(node: KnownNode) -> str:
 def seconds(duration_ms: int) -> str:
     """Format a duration for display, such as ``1.5 s``."""
     return f"{duration_ms / 1000:.1f} s"
+
+
+def _guard(cluster: Cluster) -> str:
+    state = cluster.server.guard_state()
+    return f"; but it has restarted, and startup-guard {EXPLANATIONS[state]}" if state else ""
 
 
 def _state(cluster: Cluster) -> str:

@@ -136,6 +136,11 @@ class Service(StateMachineComponent):
         configuration.check_data(self.cluster)
         self._perform_step([*actions, *self.machine.finish()])
 
+    def check_data(self) -> None:
+        """Reconcile the keys that have come back from a replica with our slots, as at a start."""
+        configuration.check_data(self.machine.at(self.engine.monotonic_ms))
+        self.finish()
+
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
         for each in self.authenticator.incoming(event):
@@ -359,9 +364,9 @@ class Service(StateMachineComponent):
         is_loading = self.engine.loading and replication.address is not None
         return replication.history.offset if self._copy.poll_complete() and not is_loading else 0
 
-    def is_guarded(self) -> bool:
-        """Return whether ``startup-guard`` makes this primary refuse writes or replicas."""
-        return self.node.replication.guard.is_holding
+    def guard_state(self) -> str:
+        """Return what ``startup-guard`` does on this primary; "" if it refuses nobody."""
+        return self.node.replication.guard.state
 
     def silence_ms(self) -> int | None:
         """Return the time since the last contact with our primary; None if there was none."""
@@ -407,6 +412,8 @@ class ClusterNode(DataNode):
             why_refuse_full_sync=self._why_refuse_full_sync,
             why_postpone_full_sync=self._why_postpone_full_sync,
             on_snapshot=self.service.migrations.on_primary_snapshot,
+            owns_data=lambda: bool(self.service.cluster.myself.slots),
+            on_taken_back=self.service.check_data,
             hands_over_on_shutdown=self.shutdown_failover.is_enabled,
         )
 

@@ -503,10 +503,10 @@ class Settings:
         -1,
         -1,
         note="How many milliseconds `best-copy` waits for a server with better data; "
-        "-1 is ten times down-after-milliseconds.",
+        "-1 is ten times down-after-milliseconds, but at most a minute.",
     )
-    startup_guard: bool = yes_no(  # see replication/guard.py
-        default=False, note="A primary that has started empty does not empty its replicas."
+    startup_guard: bool = yes_no(  # see replication/guard/
+        default=True, note="A primary that has lost data in a restart takes it back from a replica."
     )
 
     # Raft (pyredis only: see raft/README.md)

@@ -495,8 +495,8 @@ def _replication(node: DataNode) -> Text:
             f"slave_read_only:{_BIT[engine.config.replica_read_only]}\r\n"
             f"replica_announced:{_BIT[engine.config.replica_announced]}\r\n"
         )
-    elif role.guard.is_active:
-        yield "startup_guard:holding\r\n"  # Differs from Redis: see replication/guard.py
+    elif state := role.guard.state:
+        yield f"startup_guard:{state}\r\n"  # Differs from Redis: see replication/guard/
     if position := node.aof.feed.positions.last:
         yield f"aof_position:{position}\r\n"  # Differs from Redis: see persistence/aof/position.py
     yield f"connected_slaves:{len(primary.replicas)}\r\n"

@@ -260,6 +260,7 @@ class DataNode(Node):
         self.saver.abandon_background_save()
         self.aof.prepare_exit(force=force)
         self.saver.save_before_exit(save=save, nosave=nosave, force=force)
+        self.replication.guard.on_exit()
 
     def dismantle(self) -> None:
         """Also break the cycles between each component and its own parts."""

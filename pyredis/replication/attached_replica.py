@@ -52,8 +52,8 @@ class AttachedReplica:
         "has_acked",
         "has_aof",
         "is_diskless",
-        "is_protected",
         "last_unsent_bytes",
+        "offers",
         "phase",
         "port",
         "rdb_only",
@@ -70,7 +70,7 @@ class AttachedReplica:
         self.port = 0  # its listening port
         self.announced_host = ""
         self.capabilities: set[str] = set()
-        self.is_protected = False  # the startup guard has refused it, since it may have keys
+        self.offers: set[str] = set()  # the capabilities that concern the startup guard
         self.uses_sync = False  # it sent SYNC, so it has no offsets and never acknowledges
         self.rdb_only = False  # a tool that wants the snapshot and no more
         self.snapshot_parts = ALL  # the parts of the snapshot that it requested

@@ -23,6 +23,7 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 DEFAULT_WAIT_FACTOR: Final = 10  # times the failure timeout
+DEFAULT_WAIT_MAX_MS: Final = 60_000
 
 
 class Holding(IntEnum):
@@ -81,7 +82,8 @@ def rank(copies: Iterable[Copy]) -> list[Copy]:
 
 def wait_limit_ms(ha_data_wait: int, failure_timeout_ms: int) -> int:
     """Return the longest wait, given the value of the directive, where -1 selects the default."""
-    return DEFAULT_WAIT_FACTOR * failure_timeout_ms if ha_data_wait < 0 else ha_data_wait
+    default_ms = min(DEFAULT_WAIT_FACTOR * failure_timeout_ms, DEFAULT_WAIT_MAX_MS)
+    return default_ms if ha_data_wait < 0 else ha_data_wait
 
 
 def wait_for(

@@ -1,7 +1,8 @@
 """A full synchronization on the server that receives it: from +FULLRESYNC to the new history.
 
 ``incoming_snapshot.py`` stores and loads the bytes. This module drives it, and decides what follows
-from its success or failure.
+from its success or failure. The receiver is a replica, or a primary that takes its data back from
+one (``guard/take_back.py``).
 
 Model: Redis' ``readSyncBulkPayload``.
 """
@@ -106,6 +107,10 @@ class SnapshotReceiver:
             return
         if dataset is None:
             return
+        if replication.take_back.source is not None:
+            self._close()
+            replication.take_back.on_loaded(dataset)
+            return
         self._install_history(dataset)
         self._close()
         replication.perform(replication.replica.loaded(self._engine.monotonic_ms, ok=True))
@@ -155,6 +160,9 @@ class SnapshotReceiver:
         replication, engine = self._replication, self._engine
         self._close()
         self._announced = None
+        if replication.take_back.source is not None:
+            replication.take_back.fail(str(error).split("\n")[-1])
+            return
         is_repeated = bool(error.content_error) and error.content_error == self._last_content_error
         self._last_content_error = error.content_error
         if error.is_permanent or is_repeated:

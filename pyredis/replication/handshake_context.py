@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from pyredis.replication.guard.give_back import GIVES_BACK, HAS_YOUR_KEYS
 from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.incoming_snapshot import loads_directly
 
@@ -59,9 +60,19 @@ class ServerHandshakeContext:
         """Whether a snapshot would be parsed from the socket, without a temporary file."""
         return loads_directly(self._replication.saver)
 
-    def is_empty(self) -> bool:
-        """Return whether this replica has no keys, apart from expired ones."""
-        return all(db.is_expired(key) for db in self._replication.engine.ks.dbs for key in db.data)
+    def capabilities(self) -> list[str]:
+        """Return the words for REPLCONF capa.
+
+        With "eof" we accept a diskless snapshot, and with "psync2" a new replication ID.
+        """
+        replication = self._replication
+        if replication.address is None:  # We take our data back; a diskless snapshot would wait.
+            return ["psync2"]
+        if not self._config.startup_guard:
+            return ["eof", "psync2"]
+        has_keys = any(db.data for db in replication.engine.ks.dbs)
+        claim = [HAS_YOUR_KEYS] if has_keys and replication.guard.has_data_from_primary() else []
+        return ["eof", "psync2", GIVES_BACK, *claim]
 
     def psync_request(self) -> tuple[str, int]:
         """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.
@@ -72,9 +83,7 @@ class ServerHandshakeContext:
         if replication.own_writes.exist() and self._config.replica_read_only:
             return "?", NO_OFFSET  # a full sync discards the local writes
         if replication.divergence.is_detected and replication.has_history:
-            # No backlog holds byte 0. Unlike "?", the ID tells the primary's startup guard
-            # (guard.py) that this replica has data.
-            return history.replid, 0
+            return history.replid, 0  # No backlog holds byte 0.
         return (history.replid, history.offset + 1) if replication.has_history else ("?", NO_OFFSET)
 
     def ack_offset(self) -> int:

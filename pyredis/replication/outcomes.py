@@ -57,6 +57,10 @@ class Stream(NamedTuple):
     data: bytes
 
 
+class PieceWanted(NamedTuple):
+    """The primary asks for the next piece of our snapshot. The caller calls ``give_back``."""
+
+
 class FailoverRefused(NamedTuple):
     """The target of a FAILOVER has not taken over. ``Failed`` follows."""
 
@@ -76,6 +80,7 @@ Effect = (
     | SnapshotData
     | SnapshotEnd
     | Stream
+    | PieceWanted
     | FailoverRefused
     | Failed
     | Log

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import Saver
-    from pyredis.replication.guard import StartupGuard
+    from pyredis.replication.guard.guard import StartupGuard
     from pyredis.replication.history import ReplicationHistory
 
 
@@ -152,6 +152,8 @@ class Primary:
         if replica.snapshot_parts != ALL and not replica.supports_diskless:
             raise Error("ERR Filtered replica requires EOF capability")
         self.engine.log("notice", f"Replica {replica.name} asks for synchronization")
+        if (answer := self._guard.answer(replica, replid.lower(), offset - 1)) is not None:
+            return answer  # This server has lost data in a restart, and the replica has it.
         if not uses_sync:
             refusal = self.history.why_no_partial_resync(self.backlog, replid, offset)
             if refusal is None:
@@ -160,9 +162,7 @@ class Primary:
             if refusal is not Refusal.FULL_SYNC_REQUESTED:
                 self.partial_refusals += 1
             log_refusal(self.engine.log, self.history, refusal, replica.name, replid, offset)
-        # A full sync erases the replica's keys, so optional checks can refuse it. The startup guard
-        # does so if this server has restarted empty. By default, nothing is refused.
-        if error := self._why_no_full_sync() or self._guard.why_refuse(replica, replid, offset):
+        if error := self._why_no_full_sync():
             raise Error(error)
         replica.uses_sync = uses_sync
         self._accept_full_sync(replica)
@@ -179,6 +179,7 @@ class Primary:
             line += f" {self.history.replid}"
         replica.session.out += [f"{line}\r\n".encode(), data]
         self._attach(replica, Phase.ONLINE)
+        self._guard.on_replica_attached()
         self.engine.log(
             "notice",
             f"Partial resynchronization request from {replica.name} accepted. It resumes at "
@@ -197,6 +198,7 @@ class Primary:
                 f"Replication backlog created. The replication ID is '{self.history.replid}', and "
                 f"the previous one '{self.history.replid2}'.",
             )
+        self._guard.on_replica_attached()
         self.snapshots.request(replica)  # +FULLRESYNC is sent when the snapshot begins.
         self.engine.refresh(replica.session)
 
@@ -222,7 +224,6 @@ class Primary:
         if self.engine.config.repl_disable_tcp_nodelay:
             self.engine.enable_nagle(replica.session)
         self.acks.check_min_replicas()
-        self._guard.on_replica_attached(self.replicas.values())
 
     def set_phase(self, replica: AttachedReplica, phase: Phase) -> None:
         """Change a replica's phase, and update the two lists that ``append_to_stream`` uses."""

@@ -16,6 +16,7 @@
    the older SYNC, which has no offsets or acknowledgements.
 4. If the primary cannot continue at that offset, it sends a snapshot first (``transfer.py``). While
    the replica loads the snapshot it does not read the link, so the stream waits on the primary.
+5. A primary that has lost its data asks for the replica's instead (``guard/give_back.py``).
 
 Each method returns *outcomes*, which the caller (``role.py``) carries out. For ``Connect``,
 ``Send`` and ``Close``, it uses the socket. After ``SnapshotEnd`` it loads the snapshot, and calls
@@ -56,7 +57,7 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
-from pyredis.replication.guard import is_needless_refusal
+from pyredis.replication.guard.give_back import REQUEST
 from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.outcomes import (
     Continue,
@@ -64,6 +65,7 @@ from pyredis.replication.outcomes import (
     FailoverRefused,
     FullSync,
     Outcome,
+    PieceWanted,
     SnapshotEnd,
     SnapshotStart,
     Stream,
@@ -174,8 +176,8 @@ class HandshakeContext(Protocol):
     def loads_directly(self) -> bool:
         """Whether a snapshot would be parsed from the socket. Used only for a log message."""
 
-    def is_empty(self) -> bool:
-        """Return whether this replica has no keys, apart from expired ones."""
+    def capabilities(self) -> list[str]:
+        """Return the words for REPLCONF capa."""
 
     def psync_request(self) -> tuple[str, int]:
         """Return the replication ID and next offset for PSYNC, or ("?", -1) for a full sync."""
@@ -215,7 +217,6 @@ class Replica:
         self._failover = False  # whether our PSYNC orders the server to become a primary
         self._has_offsets = True  # False after SYNC, which has no offsets
         self._announced_ip = b""  # the address that this handshake has announced, if any
-        self._may_ask_again = False  # whether this handshake may send a second PSYNC
         self._line = b""  # an incomplete reply line
         self._early_stream: list[bytes] = []  # bytes of the stream that came before loading ended
         self._connect_message = _CONNECTING  # the log message of the next attempt
@@ -312,6 +313,12 @@ class Replica:
         """Send REPLCONF ACK now, in response to REPLCONF GETACK."""
         if self.state is State.CONNECTED:
             self._send_ack(now_ms)
+        return self._take_outputs()
+
+    def give_back(self, piece: bytes) -> list[Outcome]:
+        """Send a piece of our own snapshot, after ``PieceWanted``. An empty one is the last."""
+        if self.state is State.RECEIVE_PSYNC_REPLY:
+            self._send(b"REPLCONF", b"snapshot", piece)
         return self._take_outputs()
 
     def drop(self, now_ms: int, reason: str, wait_ms: int = 0) -> list[Outcome]:
@@ -558,8 +565,8 @@ class Replica:
         self._announced_ip = encode(context.replica_announce_ip)
         if self._announced_ip:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
-        # Our capabilities: we accept a diskless snapshot (eof) and a new replication ID (psync2).
-        self._send(b"REPLCONF", b"capa", b"eof", b"capa", b"psync2")
+        words = (word for each in context.capabilities() for word in (b"capa", each.encode()))
+        self._send(b"REPLCONF", *words)
         self._send(b"REPLCONF", b"version", VALKEY_REPLICA_VERSION.encode())
         self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)
 
@@ -578,7 +585,6 @@ class Replica:
         if self._failover:
             words.append(b"FAILOVER")
         self._send(*words)
-        self._may_ask_again = not self._failover
         self._set_state(State.RECEIVE_PSYNC_REPLY)
 
     def _on_psync_reply(self, now_ms: int, line: bytes) -> None:
@@ -586,8 +592,8 @@ class Replica:
             self._on_fullresync(line)
         elif line.startswith(b"+CONTINUE"):
             self._on_continue(now_ms, line)
-        elif self._may_ask_again and is_needless_refusal(line, self.context.is_empty):
-            self._request_full_sync()  # The primary wants to protect our keys, but we have none.
+        elif line == b"+" + REQUEST:
+            self._out.append(PieceWanted())
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
@@ -639,12 +645,6 @@ class Replica:
         assert self._link is not None
         self._out.append(Send(self._link, b"SYNC\r\n"))
         self._expect_snapshot(FullSync(replid="", offset=NO_OFFSET))
-
-    def _request_full_sync(self) -> None:
-        """Give up our replication history, and send a second PSYNC on the same link."""
-        self._log("notice", "This replica has no keys to lose, so it requests a full sync.")
-        self._send(b"PSYNC", b"?", b"%d" % NO_OFFSET)
-        self._may_ask_again = False
 
     def _abort_attempt(self, level: LogLevel, text: str) -> None:
         """Log ``text`` and end the attempt, after an unacceptable reply from the primary."""

@@ -5,7 +5,7 @@ or has the best priority. The primary returns a moment later with its data on di
 too. Scenario: ``best-copy.txt``.
 
 **Here** the rule of ``pyredis/replication/copies.py`` decides; ``model/holdings.py`` says what each
-server holds, as far as INFO shows. A primary that has restarted empty under ``startup-guard`` is
+server holds, as far as INFO shows. A primary whose ``startup-guard`` cannot take its data back is
 down at once, before the replicas copy it. The choice is among the replicas that the plain rules
 would promote: if these exclude all, the group stays down, as in Redis. No empty replica is selected
 while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER. That
@@ -241,8 +241,8 @@ def _may_bring_data(group: Group, now_ms: int, node: MonitoredNode) -> bool:
 
 
 def has_lost_data(group: Group) -> bool:
-    """Return whether the primary has restarted empty, and its guard protects a replica's data."""
-    return group.primary.report.is_guarded and any(
+    """Return whether the primary has lost data in a restart, and cannot copy it back."""
+    return group.primary.report.guard_state == "holding" and any(
         _has_keys_to_lose(group, node) for node in group.replicas.values()
     )
 

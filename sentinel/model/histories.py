@@ -16,7 +16,7 @@ REPLIDS_MAX: Final = 16
 def record(group: Group, node: MonitoredNode) -> None:
     """Note the replication IDs in the INFO that a server has just sent."""
     report = node.report
-    if node is group.primary and report.is_primary and not report.is_guarded:
+    if node is group.primary and report.is_primary and not report.guard_state:
         known = [each for each in group.replids if each not in report.replids]
         group.replids = [*known, *report.replids][-REPLIDS_MAX:]
     node.has_shared_history = node.has_shared_history or shares_history(group, node)

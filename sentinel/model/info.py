@@ -43,7 +43,7 @@ class Report(NamedTuple):
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it has no keys
     key_count: int = 0  # in all databases
-    is_guarded: bool = False  # it has started empty, and startup-guard protects its replicas
+    guard_state: str = ""  # what startup-guard does after its restart; "" if nothing
     uptime_ms: int = 0
     has_diverged: bool = False  # it has stopped at a command that failed on it
     text: bytes = b""  # the whole reply, for SENTINEL INFO-CACHE
@@ -95,7 +95,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
                 fields.get("master_replid2", ""),
                 _number(fields, "second_repl_offset", 1) - 1,
             ),
-            is_guarded=fields.get("startup_guard") == "holding",
+            guard_state=fields.get("startup_guard", ""),
         )
     host = fields.get("master_host", "")
     primary = _address(host, fields.get("master_port", ""))

@@ -10,8 +10,8 @@ from typing import Final
 
 from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
+from pyredis.replication.guard.guard import EXPLANATIONS
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.extensions.best_copy import has_lost_data
 from pyredis.sentinel.model.events import Ineligibility, TiltReason
 from pyredis.sentinel.model.failover import Mode, State
 from pyredis.sentinel.model.group import Group
@@ -142,23 +142,13 @@ def _failure_cause(group: Group) -> str:
     primary, link = group.primary, group.primary.link
     if link.ping_error:
         return f"; the primary answers PING with: {link.ping_error}"
-    if has_lost_data(group) or _is_held_by_guard(group):
-        return (
-            "; the primary has restarted empty, and startup-guard protects its replicas (promote "
-            "one that has keys, or erase these with CONFIG SET startup-guard no on the primary)"
-        )
+    if activity := EXPLANATIONS.get(primary.report.guard_state):
+        return f"; the primary has restarted, and startup-guard {activity}"
     if not primary.report.is_primary:
         return "; the primary reports that it is a replica"
     if primary.is_down and primary.reported_ms is None:
         return f"; {primary.name} has not answered since this Sentinel started monitoring it"
     return ""
-
-
-def _is_held_by_guard(group: Group) -> bool:
-    """Return whether the primary's startup guard keeps a running replica from synchronizing."""
-    return group.primary.report.is_guarded and any(
-        not node.is_down and not node.report.is_synced for node in group.replicas.values()
-    )
 
 
 def _obstacle(group: Group, now_ms: int) -> str:

@@ -91,8 +91,8 @@ class StubServer:
     def offset(self) -> int:
         return self.written
 
-    def is_guarded(self) -> bool:
-        return False
+    def guard_state(self) -> str:
+        return ""
 
     def silence_ms(self) -> int | None:
         return self.member.world.now_ms - self.last_contact_ms if self.has_synced else None

@@ -130,10 +130,9 @@ class StubServer:
     request: tuple[str, int] = ("?", -1)
     offset: int = 0
     fsynced: int | None = None
-    has_keys: bool = False
 
-    def is_empty(self) -> bool:
-        return not self.has_keys
+    def capabilities(self) -> list[str]:
+        return ["eof", "psync2"]
 
     def psync_request(self) -> tuple[str, int]:
         return self.request

@@ -1,278 +1,439 @@
-"""The startup guard: which replicas may sync from a primary that started empty."""
+"""The startup guard: a primary that has lost data in a restart takes it back from a replica."""
 
 from __future__ import annotations
 
 import errno
+import random
 from typing import Any
 
 import pytest
 
-from pyredis.replication.guard import HOLD_MS, MARKER_NAME, REFUSAL, WRITE_REFUSAL
-from pyredis.replication.markers import Marker
-from tests.support.disks import RecordingDisk
+from pyredis.replication.guard.guard import DOUBT_MS, HOLD_MS, RETRIES_MS, YOUNG_MS
 from tests.support.group import Group, Member
 
-RECONNECTION_MS = 1500
-EMPTY_HISTORIES = {
-    "never written": [],
-    "drained": ["RPUSH queue job", "LPOP queue"],
-    "flushed": ["SET k v", "FLUSHALL"],
-    "expired during the stop": ["SET k v PX 1000"],
-}
+RECORD = "replication-6379.json"
+RECOVERY_MS = 4500  # a reconnection, the wait for other offers, the request, and a reconnection
+LIKE_REDIS = {"startup_guard": "no"}  # Such a replica neither offers nor sends its data.
+LOSSES = ("empty", "old snapshot", "folder")
 
 
-def guarded_group(**settings: Any) -> tuple[Group, Member, Member, Member]:
-    """Return a group, its guarded primary, which needs a replica for writes, and two replicas."""
+def group_of(replicas: int, **settings: Any) -> tuple[Group, Member, list[Member]]:
+    """Return a group, its primary, and its synchronized replicas, which have the ``settings``."""
     group = Group()
-    primary = group.add("primary", startup_guard="yes", min_replicas_to_write=1, **settings)
+    primary = group.add("primary")
     address = primary.host, primary.port
-    first, second = (group.add(name, replicaof=address, **settings) for name in ("one", "two"))
+    others = [group.add(f"r{n}", replicaof=address, **settings) for n in range(replicas)]
     group.wait_for_links()
-    return group, primary, first, second
+    return group, primary, others
 
 
-def restart_empty(member: Member) -> None:
+def fill(primary: Member, loss: str = "empty") -> bytes:
+    """Write keys that a crash loses, and return the digest of the data."""
+    primary("SET", "deleted", 1)
+    if loss == "old snapshot":
+        primary("SAVE")
+    primary.client.pipeline("DEL deleted", "SET k 1", "SELECT 3", "RPUSH list a b", "SELECT 0")
+    return primary.digest()
+
+
+def crash(member: Member, loss: str = "empty") -> None:
     member.kill()
-    for name in member.disk.files():
-        if name != MARKER_NAME:
-            member.disk.remove(name)
+    if loss == "folder":
+        member.disk.restore({})
     member.log.clear()
     member.boot()
 
 
-@pytest.mark.parametrize("history", EMPTY_HISTORIES)
-@pytest.mark.parametrize("persistence", ["none", "SAVE", "AOF", "BGREWRITEAOF"])
-@pytest.mark.parametrize("stops", [1, 3], ids=["the primary stops", "all stop"])
-@pytest.mark.sample(8)
-def test_a_group_without_keys_serves_once_its_replicas_are_back(
-    history: str, persistence: str, stops: int
-) -> None:
-    group, primary, *_ = guarded_group(appendonly="yes" if "AOF" in persistence else "no")
-    primary.client.pipeline(*EMPTY_HISTORIES[history])
-    stopped = group.members[:stops]
-    for member in stopped:
-        if persistence in ("SAVE", "BGREWRITEAOF"):
-            member(persistence)
-            group.wait(200)
-        member.kill()
-    group.wait(1100)
-    for member in stopped:
-        member.boot()
-    group.wait_for_links(RECONNECTION_MS)
-    assert "startup_guard" not in primary.info()
-    assert not primary.logged("Full sync refused")
-    assert primary("SET", "k", 1) == b"OK"
+def stall_the_copy(primary: Member, replica: Member) -> None:
+    """Crash the primary, and wait until it asks the replica for a snapshot that never comes."""
+    replica.children.read_stream = lambda size: None
+    replica.children.watch_stream = lambda on_readable: None
+    crash(primary)
+    primary.group.wait_until(lambda: state(primary) == "copying", 2000)
 
 
-@pytest.mark.parametrize(("appendonly", "save"), [("no", "SAVE"), ("yes", "BGREWRITEAOF")])
-def test_keys_whose_deletion_a_replica_has_missed_are_not_protected(
-    appendonly: str, save: str
-) -> None:
-    group, primary, stale, _ = guarded_group(appendonly=appendonly)
-    primary("RPUSH", "queue", "job")
+def state(member: Member) -> str:
+    return member.info().get("startup_guard", "")
+
+
+def is_loading(reply: object) -> bool:
+    return isinstance(reply, bytes) and reply.startswith(b"LOADING startup-guard")
+
+
+def recover(group: Group, digest: bytes, limit_ms: int = RECOVERY_MS) -> None:
+    group.wait_for_links(limit_ms)
+    assert {each.digest() for each in group.members if each.up} == {digest}
+
+
+# The data comes back
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize("replicas", [1, 2])
+def test_the_primary_takes_its_data_back(loss: str, replicas: int) -> None:
+    group, primary, _ = group_of(replicas)
+    digest = fill(primary, loss)
+    crash(primary, loss)
+    recover(group, digest)
+    assert primary.info("stats")["sync_full"] == "0"
+    assert primary("SET", "k", 2) == b"OK"
+    recover(group, primary.digest())
+
+
+@pytest.mark.parametrize("loss", ["empty", "old snapshot"])
+def test_the_primary_fetches_its_data_from_a_replica_that_does_not_send_it(loss: str) -> None:
+    group, primary, _ = group_of(1, **LIKE_REDIS)
+    digest = fill(primary, loss)
+    crash(primary, loss)
+    recover(group, digest)
+
+
+@pytest.mark.parametrize("load", ["disabled", "swapdb", "on-empty-db"])
+def test_a_large_snapshot_arrives_in_pieces(load: str) -> None:
+    group, primary, _ = group_of(1)
+    primary.settings["repl_diskless_load"] = load
+    for number in range(3):
+        primary("SET", number, random.Random(number).randbytes(300_000))
+    digest = primary.digest()
+    crash(primary)
+    recover(group, digest)
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+def test_the_replica_with_the_most_is_copied(loss: str) -> None:
+    group, primary, (stale, _) = group_of(2)
+    fill(primary, loss)
     group.wire(stale, primary).held = True
-    primary("LPOP", "queue")
-    primary(save)
+    primary("SET", "last", 1)
+    digest = primary.digest()
+    crash(primary, loss)
+    recover(group, digest)
+
+
+def test_the_primary_needs_no_login_and_no_route_to_the_replica() -> None:
+    group = Group()
+    primary = group.add("primary", requirepass="one")
+    address = primary.host, primary.port
+    replica = group.add("replica", replicaof=address, masterauth="one", requirepass="two")
+    group.refusing.add(replica.name)
+    group.wait_for_links()
+    primary.client.pipeline("AUTH one", "SET k 1")
+    crash(primary)
+    group.wait_for_links(RECOVERY_MS)
+    assert primary.client.pipeline("AUTH one", "GET k") == [b"OK", b"1"]
+
+
+@pytest.mark.parametrize("persistence", [{"appendonly": "yes"}, {"save": "60 1"}])
+def test_a_replica_that_has_restarted_too_gives_its_data_back(persistence: dict[str, str]) -> None:
+    group, primary, (replica,) = group_of(1, **persistence)
+    digest = fill(primary)
     group.wait(200)
     primary.kill()
-    assert stale("DBSIZE") == 1
-    primary.boot()
-    group.wait_for_links(RECONNECTION_MS)
-    assert stale("DBSIZE") == 0
+    replica.restart()
+    crash(primary, "folder")
+    recover(group, digest)
 
 
-@pytest.mark.parametrize("appendonly", ["no", "yes"])
-def test_replicas_keep_their_keys_until_the_guard_is_switched_off(appendonly: str) -> None:
-    group, primary, replica, _ = guarded_group(appendonly=appendonly)
-    primary("SET", "k", 1)
-    restart_empty(primary)
-    primary.restart()  # The files that it has written since then prove nothing.
-    group.wait(2 * HOLD_MS)
-    assert replica("GET", "k") == b"1"
-    assert primary.info()["startup_guard"] == "holding"
-    assert sum("Full sync refused" in line for line in primary.log) == 1
-    primary("CONFIG", "SET", "startup-guard", "no")
-    group.wait_for_links()
-    assert primary.logged("The replica will lose its data")
-
-
-def test_the_first_write_ends_the_guard_for_good() -> None:
-    group, primary, replica, _ = guarded_group()
-    primary("SET", "old", 1)
-    restart_empty(primary)
-    group.wait(HOLD_MS)
-    primary.client.pipeline("CONFIG SET min-replicas-to-write 0", "SET new 1", "DEL new")
-    group.wait_for_links()
-    assert replica("DBSIZE") == 0
-
-
-def test_an_empty_replica_does_not_let_a_write_erase_another_one() -> None:
-    group, primary, empty, full = guarded_group(appendonly="yes")
-    primary("SET", "k", 1)
-    full.kill()
-    restart_empty(primary)
-    restart_empty(empty)
-    group.wait_for_links(RECONNECTION_MS)
-    assert primary("SET", "k", 2) == WRITE_REFUSAL.encode()
-    full.boot()  # from its AOF, and so without a replication ID
-    for _ in range(2 * HOLD_MS // 100):
-        group.wait(100)
-        assert primary("SET", "k", 2) != b"OK"
-    assert full("GET", "k") == b"1"
-    restart_empty(full)
-    group.wait_for_links(HOLD_MS + RECONNECTION_MS)
-
-
-def test_a_node_that_has_copied_an_empty_primary_guards_nothing() -> None:
-    group = Group()
-    old, new = group.pair(startup_guard="yes")
-    new("REPLICAOF", "NO", "ONE")
-    old("SET", "unreplicated", 1)
-    old.follow(new)
-    group.wait_for_links(RECONNECTION_MS)
-
-
-@pytest.mark.parametrize(
-    ("had_replicas", "commands", "is_refused"),
-    [
-        (False, ["PSYNC ? -1"], False),
-        (False, [f"PSYNC {'a' * 40} 1"], True),
-        (True, ["PSYNC ? -1"], True),
-        (True, ["REPLCONF rdb-only 1", "PSYNC ? -1"], False),
-    ],
-)
-def test_the_first_request_of_a_peer(
-    had_replicas: bool, commands: list[str], is_refused: bool
-) -> None:
-    primary = Group().add("primary", startup_guard="yes")
-    if had_replicas:
-        Marker(MARKER_NAME, b"").create(primary.disk)
-        primary.restart()
-    peer = primary.connect()
-    for command in commands:
-        peer.send(*command.split())
-    assert (REFUSAL.encode() in peer.raw()) == is_refused
-
-
-@pytest.mark.parametrize(
-    ("request_line", "is_served"),
-    [("PSYNC ? -1", True), (f"PSYNC {'a' * 40} 8", False)],
-    ids=["a full sync", "its history"],
-)
-def test_the_second_request_of_a_refused_peer(request_line: str, is_served: bool) -> None:
-    primary = Group().add("primary", startup_guard="yes")
-    peer = primary.connect()
-    assert peer("PSYNC", "a" * 40, 8) == REFUSAL.encode()
-    peer.send(*request_line.split())
-    assert (REFUSAL.encode() not in peer.raw()) == is_served
-    assert primary.info("stats")["sync_full"] == str(int(is_served))
-
-
-def test_a_refused_peer_that_leaves_after_the_first_write_holds_nothing() -> None:
-    group = Group()
-    primary, _ = group.pair(startup_guard="yes")
-    peer = primary.connect()
-    assert peer("PSYNC", "a" * 40, 8) == REFUSAL.encode()
-    primary("SET", "k", 1)
-    peer("QUIT")
-    assert not primary.logged("Connection with replica")
-    assert not primary.logged("Full sync refused")
-
-
-def test_a_new_replica_causes_no_warning_with_the_guard_off() -> None:
-    primary, _ = Group().pair()
-    assert not primary.logged("will lose its data")
-
-
-def test_only_a_primary_warns_that_it_had_replicas() -> None:
-    _, primary, replica, _ = guarded_group()
-    primary.restart()
-    assert primary.logged("it had replicas before. If they have keys, startup-guard protects")
-    primary.restart(startup_guard="no")
-    assert primary.logged("it had replicas before. They lose their data")
-    primary.restart(replicaof=(replica.host, replica.port))
-    assert not primary.logged("it had replicas before")
-
-
-@pytest.mark.parametrize(("save", "warnings"), [("", 1), ("60 1", 0)])
-def test_a_primary_without_persistence_warns_once(save: str, warnings: int) -> None:
-    _, primary, *_ = guarded_group(save=save)
-    assert sum("persistence is off" in line for line in primary.log) == warnings
-
-
-def test_the_file_is_written_only_with_the_guard_on() -> None:
-    primary, _ = Group().pair()
-    assert not primary.disk.exists(MARKER_NAME)
-    primary("CONFIG", "SET", "startup-guard", "yes")
-    assert primary.disk.exists(MARKER_NAME)
-
-
-def test_unwritable_marker_file_is_logged() -> None:
-    primary, _ = Group().pair()
-    primary.disk.faults["create"] = errno.EACCES
-    primary("CONFIG", "SET", "startup-guard", "yes")
-    assert primary.logged("cannot write replicas-known to /data: Permission denied")
-
-
-def test_writes_wait_five_seconds_and_then_cost_no_further_check() -> None:
-    group = Group()
-    primary = group.add("primary", startup_guard="yes")
-    primary("SET", "k", 1)
-    group.add("replica").follow(primary)
-    group.wait_for_links()
+@pytest.mark.parametrize("is_orderly", [False, True])
+def test_a_second_restart_still_knows_of_the_loss(is_orderly: bool) -> None:
+    group, primary, _ = group_of(1)
+    digest = fill(primary, "old snapshot")
     group.refusing.add(primary.name)
-    gates = primary.client.session.gates
+    crash(primary)
+    primary.restart() if is_orderly else crash(primary)
+    group.refusing.clear()
+    recover(group, digest)
+    crash(primary)
+    recover(group, digest)
+
+
+def test_a_promoted_replica_that_crashes_at_once_takes_the_data_from_its_sibling() -> None:
+    group, primary, (promoted, other) = group_of(2)
+    digest = fill(primary)
     primary.kill()
+    promoted("REPLICAOF", "NO", "ONE")
+    group.wait(100)
+    del promoted.settings["replicaof"]
+    crash(promoted)
+    other.follow(promoted)
+    recover(group, digest)
+
+
+def test_a_key_that_expires_during_the_restart_is_deleted_on_the_replica_too() -> None:
+    group, primary, (replica,) = group_of(1)
+    primary.client.pipeline("SET k 1", "SET brief 1 PX 500")
+    primary.kill()
+    group.wait(600)
     primary.boot()
-    group.wait(4999)
-    assert primary("GET", "k") is None
-    assert primary("SET", "k", 1) == WRITE_REFUSAL.encode()
+    group.wait_for_links(RECOVERY_MS)
+    assert primary("DBSIZE") == replica("DBSIZE") == 1
+
+
+# Meanwhile
+
+
+@pytest.mark.parametrize("loss", ["empty", "old snapshot"])
+def test_no_lost_state_is_served(loss: str) -> None:
+    group, primary, _ = group_of(1)
+    fill(primary, loss)
+    group.refusing.add(primary.name)
+    crash(primary)
+    script = "return redis.call('GET', 'k')"
+    for command in (["GET", "k"], ["SET", "k", 2], ["DBSIZE"], ["EVAL", script, 0]):
+        assert b"LOADING startup-guard waits up to 5 s" in primary(*command)
+    assert primary("SYNC").startswith(b"NOMASTERLINK")
+    assert (primary("PING"), primary("ROLE")[0], state(primary)) == (b"PONG", b"master", "waiting")
+    group.refusing.clear()
+    group.wait_until(lambda: not is_loading(primary("GET", "k")), 2000)
+    assert primary("GET", "k") == b"1"
+
+
+def test_a_replica_that_is_gone_costs_one_wait_and_no_further_check() -> None:
+    group, primary, (replica,) = group_of(1)
+    gates = primary.client.session.gates
+    replica.kill()
+    crash(primary)
+    group.wait(HOLD_MS - 1)
+    assert is_loading(primary("SET", "k", 1))
     group.wait(1)
     assert primary("SET", "k", 1) == b"OK"
     assert primary.client.session.gates == gates
+    crash(primary)
+    assert primary("SET", "k", 1) == b"OK"
 
 
-def test_a_marker_is_created_and_removed_durably() -> None:
-    disk, marker = RecordingDisk(), Marker("name", b"text")
-    marker.create(disk)
-    assert disk.done == ["create", "write", "sync", "close", "sync_directory"]
-    marker.remove(disk)
-    assert disk.done[-2:] == ["remove", "sync_directory"]
+def test_a_replica_that_has_left_long_ago_costs_no_wait() -> None:
+    group, primary, (replica,) = group_of(1)
+    replica("REPLICAOF", "NO", "ONE")
+    group.wait(YOUNG_MS + 200)
+    crash(primary)
+    assert primary("SET", "k", 1) == b"OK"
 
 
-def test_a_key_in_any_database_shows_that_the_node_has_not_started_empty() -> None:
-    primary = Group().add("primary", startup_guard="yes")
-    primary.client.pipeline("SELECT 3", "SET k 1")
-    primary.restart()
-    peer = primary.connect()
-    peer.send("PSYNC", "a" * 40, 8)
-    assert peer.raw().startswith(b"+FULLRESYNC")
-
-
-@pytest.mark.parametrize(
-    ("is_same_history", "lead", "is_refused"),
-    [(True, -1, False), (True, 1, True), (False, -1, True)],
-)
-def test_only_a_replica_behind_the_loaded_snapshot_has_nothing_to_lose(
-    is_same_history: bool, lead: int, is_refused: bool
+@pytest.mark.parametrize(("absence_ms", "value"), [(YOUNG_MS - 2000, b"1"), (YOUNG_MS, b"2")])
+def test_a_late_replica_outweighs_the_writes_of_the_first_minute(
+    absence_ms: int, value: bytes
 ) -> None:
-    primary, replica = Group().pair(startup_guard="yes")
-    primary.client.pipeline("SET k 1", "DEL k")
-    replid, offset = primary.position
-    replica.kill()
-    primary.restart()
-    peer = primary.connect()
-    peer.send("PSYNC", replid if is_same_history else "a" * 40, offset + lead + 1)
-    assert (REFUSAL.encode() in peer.raw()) is is_refused
+    group, primary, (replica,) = group_of(1)
+    fill(primary)
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    assert primary("SET", "k", 2) == b"OK"
+    group.wait(absence_ms)
+    group.refusing.clear()
+    group.wait_for_links(RECOVERY_MS)
+    assert replica("GET", "k") == value
+    assert primary.client.closed == (value == b"1")  # or WAIT would confirm the discarded write
 
 
-def test_a_refused_replica_holds_the_group_for_five_seconds_after_it_has_left() -> None:
+def test_a_late_replica_does_not_outweigh_a_write_that_another_one_has() -> None:
+    group, primary, (late, other) = group_of(2, save="60 1")
+    fill(primary)
+    late.batch(lambda: late.node.persist_before_exit())
+    late.kill()
+    other.kill()
+    crash(primary)
+    crash(other, "folder")
+    group.wait_for_links(HOLD_MS + RECOVERY_MS)
+    primary("SET", "k", 2)
+    late.boot()
+    recover(group, primary.digest())
+    assert late("GET", "k") == b"2"
+
+
+# Copies that fail
+
+
+def test_an_interrupted_copy_is_repeated() -> None:
+    group, primary, (replica,) = group_of(1)
+    digest = fill(primary)
+    stall_the_copy(primary, replica)
+    group.cut(replica, primary)
+    del replica.children.read_stream, replica.children.watch_stream
+    assert is_loading(primary("GET", "k"))
+    recover(group, digest)
+
+
+def test_a_silent_sender_is_given_up() -> None:
+    group, primary, (replica,) = group_of(1)
+    primary.settings["repl_timeout"] = 2
+    fill(primary)
+    stall_the_copy(primary, replica)
+    group.wire(replica, primary).held = True
+    replica.up = False  # Its host has failed.
+    group.wait_until(lambda: not state(primary), 2000 + HOLD_MS)
+
+
+@pytest.mark.parametrize("cause", ["no route", "full disk"])
+def test_a_copy_that_keeps_failing_protects_the_replica_for_a_limited_time(cause: str) -> None:
+    group, primary, (replica,) = group_of(1, **(LIKE_REDIS if cause == "no route" else {}))
+    fill(primary)
+    group.refusing.add(replica.name)
+    primary.disk.room_bytes = 0 if cause == "full disk" else None
+    crash(primary)
+    group.wait(RETRIES_MS - 500)
+    assert (state(primary), replica("GET", "k")) == ("holding", b"1")
+    assert is_loading(primary("GET", "k"))
+    group.wait_for_links(RECOVERY_MS)
+    assert primary.logged("startup-guard gives up")
+
+
+@pytest.mark.parametrize("command", ["CONFIG SET startup-guard no", "REPLICAOF 10.9.9.9 6379"])
+def test_an_operator_ends_a_copy(command: str) -> None:
+    group, primary, (replica,) = group_of(1)
+    fill(primary)
+    stall_the_copy(primary, replica)
+    primary(*command.split())
+    group.wait(100)
+    assert (primary("GET", "k"), state(primary)) == (None, "")
+    assert not replica.node.child.has_stream
+
+
+def test_nobody_can_send_a_snapshot_unasked() -> None:
+    primary = Group().add("primary")
+    primary("REPLCONF", "capa", "gives-back")
+    assert b"not asked" in primary("REPLCONF", "snapshot", "REDIS0011")
+
+
+# What the operator wants
+
+
+def test_flushall_stays_in_effect_although_the_snapshot_is_older() -> None:
+    group, primary, _ = group_of(1)
+    fill(primary, "old snapshot")
+    primary("FLUSHALL")
+    digest = primary.digest()
+    crash(primary)
+    recover(group, digest)
+
+
+@pytest.mark.parametrize("save", [False, True])
+def test_a_restored_backup_replaces_the_data_of_the_replicas(save: bool) -> None:
+    group, primary, _ = group_of(1)
+    primary.client.pipeline("SET k backup", "SAVE")
+    backup, digest = primary.disk.files()["dump.rdb"], primary.digest()
+    fill(primary, "old snapshot")
+    primary.batch(lambda: primary.node.persist_before_exit(save=save))
+    primary.kill()
+    primary.disk.overwrite("dump.rdb", backup)
+    primary.boot()
+    assert primary("GET", "k") == b"backup"
+    recover(group, digest)
+
+
+def test_an_orderly_exit_without_a_snapshot_loses_nothing() -> None:
+    group, primary, _ = group_of(1)
+    digest = fill(primary, "old snapshot")
+    primary.batch(primary.node.persist_before_exit)
+    crash(primary)
+    recover(group, digest)
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+@pytest.mark.parametrize("last_write", ["SET k 2", "DEL k"])
+def test_complete_files_cause_no_wait_and_outweigh_a_replica(
+    appendonly: str, last_write: str
+) -> None:
     group = Group()
-    primary = group.add("primary", startup_guard="yes")
-    peer = primary.connect()
-    peer("PSYNC", "a" * 40, 8)
-    peer("QUIT")
-    group.wait(4999)
-    assert primary.info()["startup_guard"] == "holding"
-    group.wait(1)
-    assert "startup_guard" not in primary.info()
+    primary, replica = group.pair(appendonly=appendonly)
+    primary("SET", "k", 1)
+    group.wire(replica, primary).held = True
+    primary(*last_write.split())
+    digest = primary.digest()
+    crash(primary) if appendonly == "yes" else primary.restart()
+    assert not is_loading(primary("GET", "k"))
+    recover(group, digest)
+
+
+def test_a_replica_behind_the_snapshot_is_not_copied() -> None:
+    group, primary, (replica,) = group_of(1)
+    primary("SET", "k", 1)
+    group.wire(replica, primary).held = True
+    primary.client.pipeline("DEL k", "SAVE")
+    crash(primary)
+    group.wait_for_links(1500)
+    assert replica("DBSIZE") == 0
+
+
+@pytest.mark.parametrize("by", ["command", "configuration"])
+@pytest.mark.parametrize("origin", ["a replica", "a primary"])
+def test_a_server_that_is_sent_to_a_new_primary_gives_up_its_keys(by: str, origin: str) -> None:
+    group, old, (replica,) = group_of(1)
+    fill(old)
+    new = group.add("new")
+    server = replica if origin == "a replica" else old
+    server.follow(new) if by == "command" else server.restart(replicaof=(new.host, new.port))
+    group.wait(100)
+    assert server.replication.link_up
+    assert (server("DBSIZE"), new("DBSIZE")) == (0, 0)
+
+
+def test_local_writes_of_a_replica_do_not_reach_a_primary_that_is_still_empty() -> None:
+    group, primary, (replica,) = group_of(1, replica_read_only="no")
+    group.wait(100)
+    replica("SET", "local", 1)
+    replica("CONFIG", "SET", "replica-read-only", "yes")
+    group.cut(replica, primary)
+    group.wait_for_links(1500)
+    assert primary("DBSIZE") == 0
+
+
+@pytest.mark.parametrize(("offset", "wait_ms"), [(1, 0), (8, DOUBT_MS)])
+def test_redis_waits_for_a_new_primary_only_with_a_history_and_not_for_long(
+    offset: int, wait_ms: int
+) -> None:
+    group = Group()
+    primary = group.add("primary")
+
+    def is_served() -> bool:
+        peer = primary.connect()
+        peer("REPLCONF", "listening-port", 7000)
+        peer.send("PSYNC", "a" * 40, offset)
+        assert primary("SET", "k", 1) == b"OK"
+        return peer.raw().startswith(b"+FULLRESYNC")
+
+    assert group.wait_until(is_served) == wait_ms
+
+
+# The record, and the warnings without the guard
+
+
+def test_the_record_exists_only_with_replication_and_the_guard() -> None:
+    assert not Group().add("alone").disk.files()
+    group, primary, _ = group_of(1)
+    assert primary.disk.exists(RECORD)
+    primary("CONFIG", "SET", "startup-guard", "no")
+    group.wait(100)
+    assert not primary.disk.exists(RECORD)
+
+
+@pytest.mark.parametrize("text", [b"", b"[1]", b'{"replicas": "2"}', b'{"other": 1}', b"\xff"])
+def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes) -> None:
+    group, primary, _ = group_of(1)
+    digest = fill(primary)
+    primary.disk.overwrite(RECORD, text)
+    crash(primary)
+    assert primary.logged(f"ignoring {RECORD}")
+    recover(group, digest)
+
+
+def test_a_record_that_cannot_be_written_is_reported_once() -> None:
+    group = Group()
+    primary = group.add("primary")
+    primary.disk.faults["create"] = errno.EACCES
+    for name in ("one", "two"):
+        group.add(name).follow(primary)
+    group.wait_for_links()
+    assert sum(f"cannot write {RECORD}" in line for line in primary.log) == 1
+
+
+def test_without_the_guard_the_data_is_lost_with_two_warnings() -> None:
+    group = Group()
+    primary, replica = group.pair(**LIKE_REDIS)
+    assert sum("persistence is off" in line for line in primary.log) == 1
+    assert not primary.logged("will lose its data")
+    fill(primary)
+    crash(primary)
+    group.wait_for_links(1500)
+    assert primary.logged("The replica will lose its data")
+    assert replica("DBSIZE") == 0

@@ -456,24 +456,6 @@ def test_output_to_a_replica_is_coalesced() -> None:
         sock.close()
 
 
-@pytest.mark.parametrize("kind", ["ours", "real"])
-def test_the_startup_guard_protects_a_replica_that_has_restarted_from_its_aof(
-    servers: Servers, kind: str
-) -> None:
-    primary = servers.start("ours", "--startup-guard", "yes")
-    primary("SET", "k", 1)
-    replica = servers.start(kind, "--appendonly", "yes", "--replicaof", f"{HOST} {primary.port}")
-    servers.wait_in_sync(primary, replica)
-    wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0")
-    for each in (replica, primary):
-        each.stop()
-    for each in (primary, replica):
-        each.start()
-    wait_until(lambda: "Full sync refused" in primary.read_log(), 20, servers.describe_logs)
-    assert replica("GET", "k") == b"1"
-    assert primary.stat("sync_full") == 0
-
-
 @pytest.mark.parametrize("extensions", ["", "all"])
 def test_the_startup_guard_lets_an_empty_group_serve_after_a_full_stop(extensions: str) -> None:
     """The replica returns from its AOF without a replication ID, as one with keys would."""
@@ -491,4 +473,3 @@ def test_the_startup_guard_lets_an_empty_group_serve_after_a_full_stop(extension
         primary = group.primary()
         wait_until(lambda: primary.info()["min_slaves_good_slaves"] == "1", 20)
         primary.call("SET", "k", 1)
-        assert "so it requests a full sync" in group.servers[1].read_log()

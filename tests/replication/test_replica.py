@@ -22,13 +22,13 @@ from pyredis.base.interfaces.machine import (
     Tick,
 )
 from pyredis.protocol.requests import RequestReader
-from pyredis.replication.guard import REFUSAL
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
     FailoverRefused,
     FullSync,
     Outcome,
+    PieceWanted,
     SnapshotData,
     SnapshotEnd,
     SnapshotStart,
@@ -45,7 +45,6 @@ CAPA = ("REPLCONF", "capa", "eof", "capa", "psync2")
 VERSION = ("REPLCONF", "version", "10.0.0")
 PORT = ("REPLCONF", "listening-port", "6380")
 FRESH = ("PSYNC", "?", "-1")
-GUARD_REFUSAL = f"-{REFUSAL}\r\n".encode()
 
 
 class Harness:
@@ -283,16 +282,13 @@ def test_psync_is_retried_if_the_primary_cannot_sync_yet(reply: bytes) -> None:
     assert harness.wait(700) == [Connect(2, "primary", 6379)]
 
 
-def test_an_empty_replica_asks_the_startup_guard_again_once_in_each_attempt() -> None:
-    harness = Harness(request=(REPLID, 8)).to_psync()
-    assert harness.deliver(GUARD_REFUSAL) == [FRESH]
-    assert [type(each) for each in harness.deliver(GUARD_REFUSAL)] == [Close, Failed]
-    assert harness.to_psync().deliver(GUARD_REFUSAL) == [FRESH]
-
-
-def test_a_replica_with_keys_accepts_the_refusal_of_the_startup_guard() -> None:
-    harness = Harness(has_keys=True).to_psync()
-    assert [type(each) for each in harness.deliver(GUARD_REFUSAL)] == [Close, Failed]
+def test_a_primary_may_ask_for_our_snapshot_instead() -> None:
+    harness = Harness().to_psync()
+    assert harness.deliver(b"+GIVEBACK\r\n") == [PieceWanted()]
+    harness.record(harness.machine.give_back(b"piece"))
+    assert harness.take_effects() == [("REPLCONF", "snapshot", "piece")]
+    harness.lose()
+    assert harness.machine.give_back(b"late") == []
 
 
 @pytest.mark.parametrize(

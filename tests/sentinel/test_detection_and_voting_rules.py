@@ -127,7 +127,7 @@ def test_a_primary_that_reports_the_replica_role_gets_two_more_info_periods(rig:
 
 
 def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) -> None:
-    rig.report(rig.primary, is_guarded=True)
+    rig.report(rig.primary, guard_state="holding")
     rig.replica2.down_since_ms = rig.now
     assert best_copy.has_lost_data(rig.group)
     rig.replica1.reported_ms = None
@@ -144,7 +144,7 @@ def test_an_empty_primary_is_down_only_for_a_live_replica_with_data(rig: Rig) ->
 def test_an_empty_primary_is_not_down_for_a_replica_that_its_guard_accepts(
     rig: Rig, is_empty: bool, is_synced: bool, is_down: bool
 ) -> None:
-    rig.report(rig.primary, is_guarded=True, uptime_ms=1000)
+    rig.report(rig.primary, guard_state="holding", uptime_ms=1000)
     for replica in (rig.replica1, rig.replica2):
         rig.report(replica, is_empty=is_empty, is_synced=is_synced)
     assert best_copy.has_lost_data(rig.group) == is_down

@@ -118,7 +118,7 @@ def test_sdown_has_its_reason(reason: SdownReason) -> None:
         settings.reboot_down_after_ms = 50
         rig.primary.rebooted_ms = link.pong_ms = rig.now - 50
     else:
-        rig.report(rig.primary, is_guarded=True)
+        rig.report(rig.primary, guard_state="holding")
     detection.check_sdown(rig.group, rig.now)
     silence_ms = 1000 if reason is SdownReason.NO_VALID_REPLY else 0
     primary = rig.group.as_member(rig.primary)

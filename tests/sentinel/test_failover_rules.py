@@ -85,10 +85,10 @@ def test_the_server_that_the_primary_follows_is_not_preferred() -> None:
 
 
 def test_only_replication_ids_of_a_working_primary_are_remembered(rig: Rig) -> None:
-    good = {"is_primary": True, "is_guarded": False}
+    good = {"is_primary": True, "guard_state": ""}
     for replids, facts in (
         (("other",), {"is_primary": False}),
-        (("other",), {"is_guarded": True}),
+        (("other",), {"guard_state": "holding"}),
         (("1",), {}),
         (("2", "1"), {}),
     ):

@@ -174,6 +174,10 @@ class Disk(Protocol):
         """Return a file's size in bytes. Raises FileNotFoundError if it does not exist."""
         ...
 
+    def stamp(self, name: str) -> int:
+        """Return a number that changes when a file is replaced. Raises FileNotFoundError."""
+        ...
+
     def create(self, name: str) -> Output:
         """Open a file for writing, creating it or truncating it to zero length."""
         ...

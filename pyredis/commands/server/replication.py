@@ -18,6 +18,7 @@ from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.replication.attached_replica import AttachedReplica
+from pyredis.replication.guard.give_back import GIVES_BACK, HAS_YOUR_KEYS
 
 command = CommandGroup("server")
 
@@ -185,6 +186,8 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
             if session.from_primary:
                 node.on_getack()
             return NO_REPLY
+        if word == b"snapshot":
+            return node.take_back.on_piece(session, value)
         _describe_replica(replica, option, value)
     return OK
 
@@ -198,6 +201,7 @@ def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> 
             replica.announced_host = _announced_host(value)
         case b"capa":
             replica.capabilities |= {_text(value).lower()} & _CAPABILITIES
+            replica.offers |= {_text(value).lower()} & {GIVES_BACK, HAS_YOUR_KEYS}
         case b"rdb-only":
             replica.rdb_only = integer_in(value, 0, 1) == 1
         case b"rdb-filter-only":

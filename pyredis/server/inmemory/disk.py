@@ -23,6 +23,7 @@ from __future__ import annotations
 
 import errno
 import os
+import zlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -283,6 +284,10 @@ class SimDisk:
         """Return the size of a file in bytes. Raises OSError if it does not exist."""
         return len(self._find(name).data)
 
+    def stamp(self, name: str) -> int:
+        """Return the checksum of a file, since this disk has no clock. Raises OSError."""
+        return zlib.crc32(self._find(name).data)
+
     def create(self, name: str) -> SimOutput:
         """Open a file for writing, creating or truncating it. Raises OSError or PowerCut."""
         self._check_folder(name)
@@ -403,6 +408,10 @@ class SimFolder:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return self._disk.size(self._path(name))
+
+    def stamp(self, name: str) -> int:
+        """Return a number that changes when the file is replaced."""
+        return self._disk.stamp(self._path(name))
 
     def create(self, name: str) -> SimOutput:
         """Open a file for writing, creating or truncating it."""

@@ -146,6 +146,10 @@ class Directory:
         """Return the size of a file in bytes."""
         return os.stat(self._path(name)).st_size
 
+    def stamp(self, name: str) -> int:
+        """Return the time of a file's last modification, in nanoseconds."""
+        return os.stat(self._path(name)).st_mtime_ns
+
     def create(self, name: str) -> FileOutput:
         """Open a file for writing, creating or truncating it."""
         return FileOutput(self._path(name))

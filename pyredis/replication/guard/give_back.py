@@ -1,0 +1,89 @@
+"""The replica's end of the copy: it sends its snapshot up its own link to the primary.
+
+That link has passed the primary's password, ACL and TLS already, so the primary needs no way to
+reach the replica or to log in there. The exchange replaces the answer to PSYNC:
+
+    replica                                 primary
+    REPLCONF capa gives-back ...
+    PSYNC replid offset             -->
+                                    <--     +GIVEBACK
+    REPLCONF snapshot <bytes>       -->
+                                    <--     +GIVEBACK      and so on, one piece at a time
+    REPLCONF snapshot ""            -->     loads the snapshot, and closes the connection
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.replication.downstream.diskless import CHUNK_BYTES, STREAM_TITLE
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Report, Write
+    from pyredis.replication.role import Replication
+
+GIVES_BACK: Final = "gives-back"
+"""The capability of a replica that takes part in this exchange."""
+
+HAS_YOUR_KEYS: Final = "has-your-keys"
+"""The capability by which a replica says that it has keys, and got them from this address."""
+
+REQUEST: Final = b"GIVEBACK"
+
+
+class GiveBack:
+    """Produces the snapshot in a child process, and passes it on as the primary asks for it."""
+
+    def __init__(self, replication: Replication) -> None:
+        self._replication = replication
+        self._child = replication.saver.child
+        self._is_running = False  # the child's pipe is ours
+        self._has_child = False  # and the child has not exited
+
+    def send_piece(self) -> None:
+        """Send the next piece of the snapshot, as soon as the child has produced it."""
+        if not self._is_running and not self._start():
+            return
+        replication, child = self._replication, self._child
+        data = child.read_stream(CHUNK_BYTES)
+        child.watch_stream(self.send_piece if data is None else None)
+        if data is not None:
+            replication.perform(replication.replica.give_back(data))
+
+    def stop(self) -> None:
+        """Release the child process and its pipe, because the link is closed."""
+        if self._is_running:
+            self._is_running = False
+            if self._has_child:
+                self._child.kill()
+            self._child.watch_stream(None)
+            self._child.close_stream()
+
+    def _start(self) -> bool:
+        """Start the child. If that is impossible now, close the link: the primary asks again."""
+        replication, child = self._replication, self._child
+        engine, saver = replication.engine, replication.saver
+
+        def job(process_id: int, report: Report, write: Write) -> bool:
+            for chunk in saver.chunks(report, copy=child.copy):
+                write(chunk)
+            return True
+
+        try:
+            if child.purpose or child.has_stream:  # It must yield: the whole group is waiting.
+                replication.primary.disconnect_all()
+                child.kill()
+                raise BlockingIOError(0, "another child process has to end first")
+            child.start_stream("sync", STREAM_TITLE, job, lambda end: self._on_child_end())
+        except OSError as error:
+            reason = f"Cannot give the data back to the primary yet: {error.strerror}"
+            engine.log("warning", reason)
+            replication.perform(replication.replica.drop(engine.monotonic_ms, reason))
+            return False
+        engine.log("warning", "The primary has lost data in a restart. This replica gives it back.")
+        self._is_running = self._has_child = True
+        return True
+
+    def _on_child_end(self) -> None:
+        # After a failure the snapshot lacks its end, which the primary notices.
+        self._has_child = False

@@ -1,0 +1,85 @@
+"""The record: what a server remembers about replication across a restart, even without persistence.
+
+It is a small JSON file in ``dir``. Its name has the port, since servers may share a directory.
+"""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.persistence.store import StoreError, store
+from pyredis.replication.history import NO_OFFSET
+
+if TYPE_CHECKING:
+    from pyredis.persistence.saver import Saver
+
+_MAX_BYTES: Final = 4096
+
+
+class Record(NamedTuple):
+    """The facts in the file. The empty record stands for no file."""
+
+    # Of a replica
+    primary: str = ""  # the address from which its data has come
+
+    # Of a primary
+    replicas: int = 0  # how many it has had lately
+    replid: str = ""  # of its stream
+    replid2: str = ""  # of the stream from which that has forked
+    fork_offset: int = 0  # the last byte that the two streams share
+    exit_offset: int = NO_OFFSET  # the end of the stream, if the process has exited in order
+    exit_stamp: int = 0  # the ``Disk.stamp`` of the snapshot at that exit
+
+    def progress(self, replid: str, offset: int) -> int:
+        """Return how much of the primary's stream this history has; NO_OFFSET for another one."""
+        if replid == self.replid:
+            return offset
+        return min(offset, self.fork_offset) if replid == self.replid2 else NO_OFFSET
+
+
+class RecordFile:
+    """The file of the record. If the disk fails, the record is kept only in memory."""
+
+    def __init__(self, saver: Saver) -> None:
+        self._saver = saver
+        self._name = ""
+        self._has_warned = False
+        self.record = Record()
+
+    def load(self) -> None:
+        """Read the file, if there is one."""
+        disk, engine = self._saver.disk, self._saver.engine
+        self._name = f"replication-{engine.config.port or engine.config.tls_port}.json"
+        if disk is None or not disk.exists(self._name):
+            return
+        try:
+            with closing(disk.open(self._name)) as file:
+                record = Record(**json.loads(file.read(_MAX_BYTES)))
+            if list(map(type, record)) != list(map(type, Record())):
+                raise TypeError("a field has the wrong type")
+        except (OSError, ValueError, TypeError, RecursionError) as error:
+            engine.log("warning", f"startup-guard: ignoring {self._name}: {error}")
+        else:
+            self.record = record
+
+    def save(self, record: Record) -> None:
+        """Make ``record`` durable, if it differs from the last one."""
+        if record == self.record:
+            return
+        self.record = record
+        disk, name = self._saver.disk, self._name
+        if disk is None:
+            return
+        try:
+            if record != Record():
+                store(disk, name, f"temp-{name}", [json.dumps(record._asdict()).encode()])
+            elif disk.exists(name):
+                disk.remove(name)
+                disk.sync_directory()
+        except (OSError, StoreError) as error:
+            if not self._has_warned:
+                self._has_warned = True
+                cause = error.__cause__ or error
+                self._saver.engine.log("warning", f"startup-guard: cannot write {name}: {cause}")
