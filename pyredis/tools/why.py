@@ -27,6 +27,7 @@ from pyredis.protocol.client.blocking import (
     TransportError,
 )
 from pyredis.raft.server.links import host_and_port
+from pyredis.replication.guard.guard import EXPLANATIONS
 from pyredis.testbed.probes.hub import Directory
 from pyredis.tools.cluster.tasks import stuck_tasks
 from pyredis.tools.cluster.views import read_view
@@ -122,6 +123,15 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
                 sentinel = sentinel._replace(user="", password=sentinel_password)
             found = questions(sentinel)
             yield from (each for each in found if each.words == ("SENTINEL", "WHY", name))
+
+
+def _show_guard(server: Target) -> bool:
+    """Print what a server's startup guard waits for, and return whether it does."""
+    with Client(server, _TIMEOUT_S) as client, reading_replies(server.name):
+        activity = EXPLANATIONS.get(client.info("replication").get("startup_guard", ""))
+    if activity:
+        _print(0, f"{server.name} has restarted, and startup-guard {activity}")
+    return bool(activity)
 
 
 def _next_hello(server: Target) -> tuple[str, int, str] | None:
@@ -260,7 +270,7 @@ def main(arguments: list[str], program: str = "pyredis why") -> int:
     options = parser.parse_args(arguments)
     first, group = locate(options, options.server)
     found = [question_for_group(group)] if group else [*questions(first, options.sentinel_pass)]
-    if not found:
+    if not found and not _show_guard(first):
         raise ToolError(f"{first.name} is not in a cluster, nor in a group with Sentinels or Raft")
     answered = [show(question, is_complete=options.all) for question in found]
     return 0 if all(answered) else 1

@@ -228,9 +228,10 @@ end 7s
 
 
 @pytest.mark.slow
-def test_a_guarded_empty_primary_is_replaced_before_it_accepts_a_write() -> None:
+def test_a_primary_that_cannot_take_its_data_back_is_replaced_before_it_accepts_a_write() -> None:
     steps = """
-config *: startup-guard yes
+config a: startup-guard yes
+config {b,c}: user default on nopass ~* &* +@all -psync -sync
 at 2s a: SET k v
 at 4s kill a
 at 4300ms start a
@@ -266,11 +267,12 @@ end 10s
 @pytest.mark.slow
 def test_why_names_a_guard_that_holds_the_group() -> None:
     steps = """
-config *: startup-guard yes
+config a: startup-guard yes
+config {b,c}: user default on nopass ~* &* +@all -psync -sync
 at 2s a: SET k v
 at 4s kill a
 at 4300ms start a
-expect at 15s s: SENTINEL WHY m contains "startup-guard protects its replicas"
+expect at 15s s: SENTINEL WHY m contains "startup-guard cannot copy a replica's data"
 expect at 15s s: SENTINEL WHY m contains FAULTY_PRIMARY
 expect at 15s primary m == a
 end 15s

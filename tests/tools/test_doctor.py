@@ -35,6 +35,14 @@ def warnings(nodes: list[Server]) -> list[Finding]:
     return [*copies.examine("g", nodes[0], nodes), *pitfalls.examine(nodes, [])]
 
 
+def test_a_guarded_primary_with_a_replica_that_runs_redis_gets_a_warning() -> None:
+    nodes = group()
+    for node in nodes[:2]:
+        node.config.update({"appendonly": "no", "save": "60 1", "startup-guard": "yes"})
+    (finding,) = warnings(nodes)
+    assert f"only partly protects {nodes[2].name}." in str(finding)
+
+
 def test_a_sound_group_gets_no_warning() -> None:
     assert warnings(group()) == []
 
@@ -45,6 +53,7 @@ def test_a_sound_group_gets_no_warning() -> None:
         ({"appendonly": "no"}, "empty-restart"),
         ({"appendonly": "no", "save": "60 1"}, ""),
         ({"appendonly": "no", "startup-guard": "yes"}, ""),
+        ({"startup_guard": "copying"}, "empty-restart"),
         ({"role": "master"}, "split-brain"),
         ({"rdb_last_bgsave_status": "err"}, "empty-restart"),
         ({"master_link_status": "down"}, "wrong-address"),

@@ -12,6 +12,8 @@ linearizability.)
                   ``loss_checker.py``.
     takeover      A new primary has the writes of a primary that hands over, and those of every
                   replica that could have taken over. A violation is reported as lost-write.
+    guard         With ``startup-guard``, a restarted primary erases no write on a replica that
+                  could reach it (``guarded.py``). A violation is reported as lost-write.
     full-sync     No replica gets a full sync if the backlog has all that it needs.
     restart       After a restart, a server has the first n writes that it had before. With an
                   append-only file n is as large as the fsync policy guarantees; after a shutdown
@@ -73,7 +75,7 @@ class Checkers(CommonCheckers):
             node.on_stream_change = self._full_syncs.check
             node.on_end = self._on_end
             node.on_ready = self._on_ready
-            node.on_copy = self._restarts.on_copy
+            node.on_copy = self._on_copy
             node.on_batch = self._copies.observe
             node.on_request = self.on_command
             node.may_fail_in_stream = self._may_fail_on_replicas
@@ -88,6 +90,10 @@ class Checkers(CommonCheckers):
         self.checks_made["defect"] += 1  # Each process whose log is watched counts once.
         self._copies.on_ready(node, self._restarts.describe_exit(node))
         self._restarts.check(node)
+
+    def _on_copy(self, node: SimDataNode) -> None:
+        self._copies.on_copy(node)
+        self._restarts.on_copy(node)
 
     def _on_end(self, node: SimDataNode) -> None:
         self._copies.on_end(node)

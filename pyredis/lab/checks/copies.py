@@ -38,7 +38,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.lab.checks import peers
+from pyredis.lab.checks import guarded, peers
 from pyredis.lab.checks.data_copy import Change, DataCopy, ReplicationStatus
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict
@@ -120,6 +120,20 @@ class Copies:
             self._model.on_end(node)
             copy.on_exit()
 
+    def on_copy(self, node: SimDataNode) -> None:
+        """Record that a restarted primary has taken its data back. It executed no such write."""
+        copy = self.of[node.name]
+        if not copy.is_ready_primary or node.engine.role != "master":
+            return
+        writes = copy.own_period.writes
+        for client in self._clients.values():
+            change = copy.memory.read(client)
+            add(writes.ever_held, client.name, change.gained)
+            add(writes.ever_deleted, client.name, change.dropped)
+            for number in numbers(change.dropped):
+                write = WriteId(client.name, number)
+                writes.deletions[write] = guarded.discarded(self, copy, write, self._world.now_us)
+
     def observe(self, node: SimDataNode) -> None:
         """Record how a server's last batch has changed its writes and its role.
 
@@ -144,7 +158,7 @@ class Copies:
             else:
                 self._record_change(copy, client, status)
 
-        if status != copy.replication.status:
+        if is_changed := status != copy.replication.status:
             self._record_status(copy, status)
         if is_promoted:
             self._record_promotion(copy)
@@ -152,6 +166,10 @@ class Copies:
                 self._record_change(copy, client, status)
         elif copy.replication.flushed and status.link_up:
             self._record_full_sync(copy)
+        if status.link_up and status.primary_address is not None and is_changed:
+            host, port = status.primary_address
+            source = self.of.get(self._model.run.node_at(host, str(port)))
+            copy.replication.linked_to = source and (source.node.name, source.node.incarnation)
 
         if self._batch_commands[node.name]:
             for command in self._executed_in_batch(copy):
@@ -366,6 +384,9 @@ class Copies:
             )
             for write in gone:
                 replica.period.writes.overwrites.setdefault(write, overwrite)
+            primary = self.of[replica.period.node]
+            if failure := guarded.wrong_erasure(self._model, primary, replica, gone):
+                self._on_violation(failure)
         record.flushed = {}
 
     def _renew_if_reelected(self, period: PrimaryPeriod, replica: DataCopy) -> PrimaryPeriod:

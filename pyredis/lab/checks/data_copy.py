@@ -149,6 +149,7 @@ class ReplicationRecord:
     replicaof: OperatorCommand | None = None  # the command that chose its primary
     is_configured: bool = True  # its configuration file or a FAILOVER chose its primary
     was_synced: bool = False  # it has been in sync with the primary that its data came from
+    linked_to: tuple[str, int] | None = None  # the server and incarnation that it last synced with
     flushed: Writes = field(default_factory=dict)  # discarded for a full sync that is in progress
 
 

@@ -260,6 +260,9 @@ class MessageRecorder:
     def _sync_reply(self, reply: str, stream: _Stream) -> Content:
         """Decode CONTINUE, or FULLRESYNC with the reason that the primary had for it."""
         kind = reply.partition(" ")[0]
+        if kind == "GIVEBACK":
+            description = f"asked {stream.receiver} for the data that it had lost (startup-guard)"
+            return Content(kind, description, {"reply": reply}, is_major=True)
         sync = "partial" if kind == "CONTINUE" else "full"
         description = f"began a {sync} sync of {stream.receiver}"
         reason = self._syncs.take_reason(stream.connection)

@@ -72,6 +72,21 @@ def examine(name: str, primary: Server, nodes: Sequence[Server]) -> Iterator[Fin
             "files.",
         ),
     )
+    if primary.config.get("startup-guard") == "yes" and primary.config.get("appendonly") == "no":
+        yield from for_all(
+            (
+                node
+                for node in replicas
+                if node.config and node.config.get("startup-guard") != "yes"
+            ),
+            warning(
+                f"The startup-guard of {primary.name} only partly protects {{}}.",
+                "If the primary loses its folder, or cannot log in there after a crash, only a "
+                "failover saves the data.",
+                "Run pyredis with startup-guard yes there, or set appendonly yes on the primary.",
+                "empty-restart",
+            ),
+        )
     if others and all(node.machine == primary.machine for node in others):
         yield warning(
             f"All copies of {name} are on {primary.machine}.",

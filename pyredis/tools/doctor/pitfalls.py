@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from pyredis.replication.guard.guard import EXPLANATIONS
 from pyredis.tools.console import format_size
 from pyredis.tools.doctor.facts import Finding, Server, for_all, warning
 
@@ -36,6 +37,14 @@ def _is_volatile(node: Server) -> bool:
 
 
 def _persistence(nodes: list[Server]) -> Iterator[Finding]:
+    for node in nodes:
+        if activity := EXPLANATIONS.get(node.info.get("startup_guard", "")):
+            yield warning(
+                f"{node.name} has restarted, and startup-guard {activity}.",
+                "Its replicas do not synchronize meanwhile, and its clients may get LOADING.",
+                "This ends by itself. If a copy has failed, the server's log says why.",
+                "empty-restart",
+            )
     volatile = [node for node in nodes if _is_volatile(node)]
     alone = [node for node in volatile if node.is_primary and not node.number("connected_slaves")]
     yield from for_all(
@@ -46,7 +55,7 @@ def _persistence(nodes: list[Server]) -> Iterator[Finding]:
             "A primary that is restarted before a failover comes back empty, and its replicas "
             "copy that.",
             "Set appendonly yes (with CONFIG SET on a running server), or never restart it "
-            "automatically. pyredis also has startup-guard yes.",
+            "automatically. On pyredis, leave startup-guard at yes.",
             "empty-restart",
         ),
     )

@@ -1,0 +1,79 @@
+"""What ``startup-guard`` promises, and what it may cost. A violation is reported as lost-write.
+
+A primary that has lost writes in a restart takes them back from a replica. So no full sync from it
+may erase those writes on a replica that it could have heard in time. In return, it may discard
+writes that it has accepted since the restart, if no other server has them.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.periods import Deletion, StartKind
+
+if TYPE_CHECKING:
+    from pyredis.lab.checks.copies import Copies
+    from pyredis.lab.checks.data_copy import DataCopy
+    from pyredis.lab.checks.failover_model import FailoverModel
+    from pyredis.lab.checks.write_sets import WriteId
+
+
+def wrong_erasure(
+    model: FailoverModel, primary: DataCopy, replica: DataCopy, gone: list[WriteId]
+) -> str:
+    """Describe how the guard has failed, if a full sync should not have erased these writes."""
+    period = replica.period
+    if period is None or period is not primary.period or period.start.kind is not StartKind.RESTART:
+        return ""
+    config = primary.node.engine.config
+    if not (config.startup_guard and replica.node.engine.config.startup_guard):
+        return ""
+    if config.appendonly and primary.files.exist:
+        return ""  # An AOF may have more than the replica, and does not say so.
+    start, before = period.start, period.parent
+    peer = start.peers.get(replica.node.name)
+    if before is None or peer is None or peer.period is not before:
+        return ""
+    if not _could_be_heard(model, primary, replica, start.time_us):
+        return ""
+    for write in gone:
+        was_deleted = write in before.writes.deletions
+        if write.is_in(peer.held) and not write.is_in(period.writes.ever_held) and not was_deleted:
+            return (
+                f"{primary.node.name} lost write {write.number} of {write.client} in its restart "
+                f"at {seconds(start.time_us)}, and erased it on {replica.node.name} in spite of "
+                "startup-guard"
+            )
+    return ""
+
+
+def _could_be_heard(
+    model: FailoverModel, primary: DataCopy, replica: DataCopy, since_us: int
+) -> bool:
+    """Return whether a replica was in sync before a restart, and nothing has hindered it since."""
+    if replica.replication.linked_to != (primary.node.name, primary.node.incarnation - 1):
+        return False
+    faults = model.faults
+    return since_us >= max(
+        faults.reliable_since_us(replica.node, [primary.node]),
+        faults.reliable_since_us(primary.node, [replica.node]),
+    )
+
+
+def discarded(copies: Copies, primary: DataCopy, write: WriteId, now_us: int) -> Deletion:
+    """Return why a primary lacks a write after it has taken its data back from a replica."""
+    period, name = primary.own_period, primary.node.name
+    for earlier in period.lineage():
+        if write in earlier.writes.deletions:  # Its old snapshot had revived the write.
+            return Deletion(now_us, earlier.writes.deletions[write].justification)
+    if period not in copies.owners.get(write, ()):
+        return Deletion(now_us, None)
+    holders = (copies.of[each] for each in copies.ever_on(*write) if each != name)
+    if any(each.period is period for each in holders):
+        return Deletion(now_us, None)
+    why = (
+        f"{name} accepted them after a restart that had lost its data, and took that data back "
+        f"from a replica at {seconds(now_us)}"
+    )
+    return Deletion(now_us, Verdict(Cause.NOT_REPLICATED, why))
