@@ -56,6 +56,7 @@ nav:
       - production.md
       - tools.md
       - backup.md
+      - restart.md
       - monitoring.md
       - caching.md
       - Try the example shop: repository/examples/shop/README.md
