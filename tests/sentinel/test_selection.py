@@ -231,7 +231,7 @@ end 7s
 def test_a_primary_that_cannot_take_its_data_back_is_replaced_before_it_accepts_a_write() -> None:
     steps = """
 config a: startup-guard yes
-config {b,c}: user default on nopass ~* &* +@all -psync -sync
+config a: masterauth wrong
 at 2s a: SET k v
 at 4s kill a
 at 4300ms start a
@@ -240,6 +240,7 @@ at 4301ms a: EVAL "return redis.call('SET', 'other', 'v')" 0 -> script
 expect at 5s reply plain contains LOADING
 expect at 5s reply script contains LOADING
 expect at 8s events +promoted-slave == 1
+at 9s a: CONFIG SET masterauth ""
 eventually from 10s within 12s a: GET k == v   # It is demoted an INFO period after the switch.
 eventually from 10s within 12s agree m
 end 10s
@@ -268,7 +269,7 @@ end 10s
 def test_why_names_a_guard_that_holds_the_group() -> None:
     steps = """
 config a: startup-guard yes
-config {b,c}: user default on nopass ~* &* +@all -psync -sync
+config a: masterauth wrong
 at 2s a: SET k v
 at 4s kill a
 at 4300ms start a
