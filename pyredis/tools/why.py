@@ -83,7 +83,8 @@ def question_for_group(group: control.Description) -> Question:
 def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
     """Yield one question for a node's cluster or Raft group, or one for each group of a Sentinel.
 
-    For a standalone server, a Sentinel that monitors it is asked. Raises ClientError.
+    For a standalone server, a Sentinel that monitors it is asked. Raises ClientError, or ToolError
+    if that server itself names the obstacle.
     """
 
     def question(title: str, words: tuple[str, ...], peers: dict[str, tuple[str, int]]) -> Question:
@@ -116,6 +117,8 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
         elif members := client.info("raft").get("raft_nodes"):
             peers = {each: host_and_port(each) for each in members.split()}
             yield question(*_QUESTIONS["raft"], peers)
+        elif activity := EXPLANATIONS.get(client.info("replication").get("startup_guard", "")):
+            raise ToolError(f"{first.name} has restarted, and startup-guard {activity}")
         elif (hello := _next_hello(first)) is not None:
             host, port, name = hello
             sentinel = first._replace(host=host, port=port, unix_path="")
@@ -123,15 +126,6 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
                 sentinel = sentinel._replace(user="", password=sentinel_password)
             found = questions(sentinel)
             yield from (each for each in found if each.words == ("SENTINEL", "WHY", name))
-
-
-def _show_guard(server: Target) -> bool:
-    """Print what a server's startup guard waits for, and return whether it does."""
-    with Client(server, _TIMEOUT_S) as client, reading_replies(server.name):
-        activity = EXPLANATIONS.get(client.info("replication").get("startup_guard", ""))
-    if activity:
-        _print(0, f"{server.name} has restarted, and startup-guard {activity}")
-    return bool(activity)
 
 
 def _next_hello(server: Target) -> tuple[str, int, str] | None:
@@ -270,7 +264,7 @@ def main(arguments: list[str], program: str = "pyredis why") -> int:
     options = parser.parse_args(arguments)
     first, group = locate(options, options.server)
     found = [question_for_group(group)] if group else [*questions(first, options.sentinel_pass)]
-    if not found and not _show_guard(first):
+    if not found:
         raise ToolError(f"{first.name} is not in a cluster, nor in a group with Sentinels or Raft")
     answered = [show(question, is_complete=options.all) for question in found]
     return 0 if all(answered) else 1

@@ -133,6 +133,6 @@ def test_why_and_doctor_name_the_wait(capsys: pytest.CaptureFixture[str]) -> Non
             )
             restart(primary, "empty")
             main([tool, f"{HOST}:{primary.port}"])
-            assert "startup-guard waits up to 5 s" in " ".join(capsys.readouterr().out.split())
+            assert "startup-guard waits up to 5 s" in " ".join("".join(capsys.readouterr()).split())
         wait_until(lambda: "startup_guard" not in primary.info())
         assert primary.call("SET", "k", 1) == "OK"
