@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 import shutil
 from pathlib import Path
 
@@ -113,14 +114,16 @@ def test_the_data_comes_back_over_tls_from_a_replica_with_the_least_rights(tmp_p
     first = (f"tls-port {port}", "user copy on >secret +psync +replconf +ping")
     login = ("masteruser copy", "masterauth secret", "tls-replication yes")
     second = (f"tls-port {free_port()}", f"replicaof {HOST} {port}", *login)
-    servers = [NodeSpec(PYREDIS, free_port(), HOST, each) for each in (first, second)]
-    with local.LocalReplicationGroup(servers, [*tls, "appendonly yes"]) as group:
+    common = (*tls, "appendonly yes", "repl-diskless-sync-delay 0")
+    servers = [NodeSpec(PYREDIS, free_port(), HOST, common + each) for each in (first, second)]
+    with local.LocalGroup(servers) as group:
         primary, _ = group.servers
-        primary.call("SETRANGE", "large", 3_000_000, "end")
+        primary.call("SET", "large", random.Random(1).randbytes(3_000_000))
         fill(primary, "folder")
         restart(primary, "folder")
+        wait_until(lambda: primary.info()["connected_slaves"] == "1", 20)
         assert keys_on(group) == [100, 100]
-        assert primary.call("STRLEN", "large") == 3_000_003
+        assert primary.call("STRLEN", "large") == 3_000_000
 
 
 def test_why_and_doctor_name_the_wait(capsys: pytest.CaptureFixture[str]) -> None:
