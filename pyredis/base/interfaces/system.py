@@ -166,16 +166,16 @@ class Disk(Protocol):
         """Return the sorted names of the directory's entries; empty if it does not exist."""
         ...
 
+    def stamp(self, name: str) -> int:
+        """Return a number that changes when a file is replaced. Raises FileNotFoundError."""
+        ...
+
     def exists(self, name: str) -> bool:
         """Return whether a file or directory of that name exists."""
         ...
 
     def size(self, name: str) -> int:
         """Return a file's size in bytes. Raises FileNotFoundError if it does not exist."""
-        ...
-
-    def stamp(self, name: str) -> int:
-        """Return a number that changes when a file is replaced. Raises FileNotFoundError."""
         ...
 
     def create(self, name: str) -> Output:

@@ -276,6 +276,10 @@ class SimDisk:
             return sorted(n.removeprefix(prefix) for n in self._names if n.startswith(prefix))
         return sorted([*(name for name in self._names if "/" not in name), *self._folders])
 
+    def stamp(self, name: str) -> int:
+        """Return the checksum of a file, since this disk has no clock. Raises OSError."""
+        return zlib.crc32(self._find(name).data)
+
     def exists(self, name: str) -> bool:
         """Return whether a file or directory has this name."""
         return name in self._names or name in self._folders
@@ -283,10 +287,6 @@ class SimDisk:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes. Raises OSError if it does not exist."""
         return len(self._find(name).data)
-
-    def stamp(self, name: str) -> int:
-        """Return the checksum of a file, since this disk has no clock. Raises OSError."""
-        return zlib.crc32(self._find(name).data)
 
     def create(self, name: str) -> SimOutput:
         """Open a file for writing, creating or truncating it. Raises OSError or PowerCut."""
@@ -401,6 +401,10 @@ class SimFolder:
         """Return the sorted names of the files in this directory."""
         return self._disk.names(self._name)
 
+    def stamp(self, name: str) -> int:
+        """Return a number that changes when the file is replaced."""
+        return self._disk.stamp(self._path(name))
+
     def exists(self, name: str) -> bool:
         """Return whether this directory has a file with this name."""
         return self._disk.exists(self._path(name))
@@ -408,10 +412,6 @@ class SimFolder:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return self._disk.size(self._path(name))
-
-    def stamp(self, name: str) -> int:
-        """Return a number that changes when the file is replaced."""
-        return self._disk.stamp(self._path(name))
 
     def create(self, name: str) -> SimOutput:
         """Open a file for writing, creating or truncating it."""

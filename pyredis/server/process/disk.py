@@ -138,6 +138,10 @@ class Directory:
         except FileNotFoundError:
             return []
 
+    def stamp(self, name: str) -> int:
+        """Return the time of a file's last modification, in nanoseconds."""
+        return os.stat(self._path(name)).st_mtime_ns
+
     def exists(self, name: str) -> bool:
         """Return whether a file or directory of that name exists."""
         return os.path.exists(self._path(name))
@@ -145,10 +149,6 @@ class Directory:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return os.stat(self._path(name)).st_size
-
-    def stamp(self, name: str) -> int:
-        """Return the time of a file's last modification, in nanoseconds."""
-        return os.stat(self._path(name)).st_mtime_ns
 
     def create(self, name: str) -> FileOutput:
         """Open a file for writing, creating or truncating it."""
