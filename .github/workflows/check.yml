@@ -29,8 +29,8 @@ jobs:
         run: |
           git config --global core.symlinks true # mypy follows the links in pyredis/
           choco install make --no-progress
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
       - run: make check PYTHON=python
@@ -48,8 +48,8 @@ jobs:
         include:
           - { python: "3.11", options: --oldest }
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/setup-python@v5
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
         with:
           python-version: ${{ matrix.python }}
       - run: make .venv/.release
@@ -59,11 +59,11 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: make dist
       - run: .venv/bin/python -m compat.release.wheels
       - run: pipx install dist/*.whl && pyredis lab run first-failover
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: dist/
@@ -72,10 +72,10 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: make docs
       - run: .venv/bin/pyredis lab site build/manual/sandbox
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: build/manual
 
@@ -94,7 +94,7 @@ jobs:
       url: ${{ steps.pages.outputs.page_url }}
     steps:
       - id: pages
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
 
   ci:
     runs-on: ubuntu-latest
@@ -103,9 +103,9 @@ jobs:
       image: python:3.11-bookworm
       options: --privileged --init # some tests create namespaces
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$PWD"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: bash .ci/run
@@ -118,7 +118,7 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - id: list
         run: |
           python3 >>"$GITHUB_OUTPUT" <<'END'
@@ -139,12 +139,14 @@ jobs:
       image: python:3.11-bookworm
       options: --privileged --init # the checks of deploy/ create namespaces
       volumes: [/var/lib/docker]
-    env:
-      DOCKER_HOST: unix:///run/own-docker.sock # the runner's engine cannot see this container's files
+      # The runner's engine cannot see this container's files. In the job's `env`, the variable
+      # would also reach the runner's own `docker exec`.
+      env:
+        DOCKER_HOST: unix:///run/own-docker.sock
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
       - run: git config --global --add safe.directory "$PWD"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: bash .ci/install long
@@ -156,7 +158,7 @@ jobs:
           setsid -f dockerd --host "$DOCKER_HOST" >/tmp/dockerd.log 2>&1
       - run: make test-long ARGS=${{ matrix.job }}
       - if: always()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: long-${{ matrix.job }}
           path: build/long/

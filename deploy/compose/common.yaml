@@ -19,7 +19,7 @@ services:
     mem_limit: 1g
     memswap_limit: 1g # memory and swap together, so no swap
     ulimits:
-      nofile: 10032 # maxclients, and 32 for the server's own files
+      nofile: 12080 # maxclients, and room for the server's own files and links
     stop_grace_period: 60s
 
   # A container that does nothing, and is healthy as soon as it runs.

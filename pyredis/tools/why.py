@@ -14,7 +14,7 @@ import shutil
 import sys
 import textwrap
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NamedTuple
 
@@ -29,6 +29,7 @@ from pyredis.protocol.client.blocking import (
 from pyredis.raft.server.links import host_and_port
 from pyredis.replication.guard.guard import EXPLANATIONS
 from pyredis.testbed.probes.hub import Directory
+from pyredis.tools.cluster.inspector import connect_to_peer
 from pyredis.tools.cluster.tasks import stuck_tasks
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
@@ -64,6 +65,7 @@ class Question(NamedTuple):
     targets: list[Target]
     names: Directory  # for display
     last_failover: Sequence[str] = ()  # as ``pyredis up`` has recorded it
+    hostnames: Mapping[tuple[str, int], str] = {}  # that cluster nodes announce, by address
 
 
 def question_for_group(group: control.Description) -> Question:
@@ -104,7 +106,9 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
             peers = {
                 line.id: (line.host, line.port) for line in view.lines.values() if line.is_member
             }
-            yield question(*_QUESTIONS["cluster"], peers | {view.myself.id: own})
+            names = {(line.host, line.port): line.hostname for line in view.lines.values()}
+            asked = question(*_QUESTIONS["cluster"], peers | {view.myself.id: own})
+            yield asked._replace(hostnames=names | {own: ""})
         elif mode == "sentinel":
             for group in client.call("SENTINEL", "MASTERS"):
                 name = _text(_fields(group)["name"])
@@ -170,8 +174,10 @@ def _ask_all(question: Question) -> tuple[dict[str, Answers], dict[str, str]]:
     """Return the answers of the nodes that gave some, and the errors of the others, by name."""
 
     def ask(target: Target) -> Answers | ClientError:
+        hostname = question.hostnames.get((target.host, target.port), "")
         try:
-            with Client(target, _TIMEOUT_S) as client, reading_replies(target.name):
+            client = connect_to_peer(target, hostname, _TIMEOUT_S)
+            with client, reading_replies(target.name):
                 answers = _parse_answers(client.call(*question.words), question.names)
                 if question.words[0] == "CLUSTER" and any(answers.values()):
                     _add_stuck_migrations(answers, client, question.names)

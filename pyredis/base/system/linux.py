@@ -83,8 +83,8 @@ def set_title(text: str) -> None:
 
     The title is the memory that holds the process's arguments; ``/proc/self/stat`` gives its
     address. A title longer than the original arguments is truncated. The short name that ``pgrep``
-    and ``killall`` match is set separately, with ``prctl``. (This is the technique of
-    ``setproctitle``, which Redis also uses.)
+    and ``killall`` match is set separately, with ``prctl``. The library ``setproctitle`` does the
+    same, but leaves the arguments, passwords included, if the environment is empty or has changed.
     """
     if sys.platform != "linux":
         return

@@ -276,7 +276,7 @@ def _comparison(parsed: syntax.InfixExpression) -> Expression:
 def _regex(pattern: str) -> Any:
     try:
         return re2.compile(pattern, _REGEX_OPTIONS)
-    except re2.error:
+    except (re2.error, UnicodeError):  # UTF-8 has no encoding of a lone surrogate
         return None
 
 
@@ -287,4 +287,7 @@ def _search(text: Json, pattern: Json, budget: Budget) -> bool:
     regex = budget.compiled(pattern, _regex, _REGEX_STEPS + len(pattern))
     states = max(1, regex.programsize - _ORDINARY_STATES) if regex else 0
     budget.spend(5 + len(pattern) / 1024 + len(text) * states / 32)
-    return regex is not None and regex.search(text) is not None
+    try:
+        return regex is not None and regex.search(text) is not None
+    except UnicodeError:  # a literal with a lone surrogate
+        return False

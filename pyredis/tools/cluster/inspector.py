@@ -28,6 +28,14 @@ MOVE_MS: Final = 60_000
 REPLY_S: Final = 10.0
 
 
+def connect_to_peer(target: Target, hostname: str, timeout_s: float) -> Client:
+    """Connect to a node that has announced ``hostname``, or none. Raises ClientError."""
+    if target.tls and hostname:  # the certificate may be valid only for the name
+        with contextlib.suppress(ClientError):
+            return Client(target._replace(host=hostname), timeout_s)
+    return Client(target, timeout_s)
+
+
 class Inspector:
     """The cluster being examined: connections to all reachable nodes, and their views of it."""
 
@@ -48,10 +56,7 @@ class Inspector:
 
     def _connect(self, line: Line) -> Client:
         target = self._target._replace(host=line.host, port=line.port, unix_path="")
-        if target.tls and line.hostname:  # the certificate may be valid only for the name
-            with contextlib.suppress(ClientError):
-                return Client(target._replace(host=line.hostname), REPLY_S)
-        return Client(target, REPLY_S)
+        return connect_to_peer(target, line.hostname, REPLY_S)
 
     def _add(self, client: Client, expected_id: str = "") -> View:
         view = query_view(client)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 import sys
 from pathlib import Path
 
@@ -41,3 +42,14 @@ def test_a_running_server_shows_its_title(node: PyredisProcess) -> None:
     client("CONFIG", "SET", "proc-title-template", "{title} {port} {listen-addr}{title}{title}")
     assert shown.read_bytes().startswith(b"pyredis-server %d 127" % node.port)
     assert client("PING") == b"PONG"
+
+
+@pytest.mark.linux("titles are written on Linux only")
+def test_the_title_hides_a_password_even_without_an_environment() -> None:
+    """The library setproctitle finds the arguments through the environment, and fails here."""
+    code = (
+        "from pyredis.base.system import linux; linux.set_title('a title');"
+        "print(open('/proc/self/cmdline').read())"
+    )
+    shown = subprocess.check_output([sys.executable, "-c", code, "secret"], env={})
+    assert shown.rstrip(b"\0\n") == b"a title"
