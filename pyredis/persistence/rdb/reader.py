@@ -26,6 +26,8 @@ from pyredis.data.datatypes.packed import KINDS, LOAD_ERRORS, Listpack, pack
 from pyredis.data.datatypes.registry import find_module_type
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
+from pyredis.data.structures.streams import Stream
+from pyredis.persistence.rdb import active_times
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
 from pyredis.persistence.rdb.format import (
     AUX,
@@ -460,7 +462,7 @@ class Reader:
             event = ResizeDb(source.length(), source.length())
         elif code == AUX:
             event = Aux(source.string(), source.string(), offset)
-            self._apply_member_expiry(event)
+            self._apply_to_previous_key(event)
             self._events.append(event)
             return
         elif code == FUNCTION:
@@ -477,10 +479,14 @@ class Reader:
         self._events.append(event)
         self.done = code == END
 
-    def _apply_member_expiry(self, aux: Aux) -> None:
-        """Apply KeyDB's aux fields that set an expiration time on a member of the previous key."""
+    def _apply_to_previous_key(self, aux: Aux) -> None:
+        """Apply an aux field with a stream's active times, or with KeyDB's TTL of a member."""
         if aux.name == _MEMBER:
             self._member = aux.value
+        elif aux.name == active_times.FIELD:
+            self._name, value = next(reversed(self._run.items())) if self._run else self._latest
+            if isinstance(value, Stream):
+                active_times.apply(value, aux.value)
         elif aux.name == _MEMBER_EXPIRY:
             self._name, value = next(reversed(self._run.items())) if self._run else self._latest
             if isinstance(value, Hash) and self._member in value.fields:

@@ -1,0 +1,36 @@
+"""When each consumer of a stream last got an entry, for RDB versions that have no place for that.
+
+Before version 11, a consumer has only the time at which it was last seen. So that XINFO's
+``inactive`` survives a restart, an AUX field follows such a stream. Redis skips it.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from pyredis.data.structures.streams import Consumer, Stream
+
+FIELD: Final = b"stream-active-times"
+SINCE_VERSION: Final = 11
+
+
+def encode(stream: Stream) -> bytes:
+    """Return the value of the field, or b"" if the times last seen say the same."""
+    consumers = _consumers(stream)
+    if all(each.active_ms == each.seen_ms for each in consumers):
+        return b""
+    return b" ".join(b"%d" % each.active_ms for each in consumers)
+
+
+def apply(stream: Stream, value: bytes) -> None:
+    """Give the consumers the times of a field. Raises ValueError if that is corrupt."""
+    for consumer, word in zip(_consumers(stream), value.split(), strict=True):
+        consumer.active_ms = int(word)
+        if not -(1 << 63) <= consumer.active_ms < 1 << 63:
+            raise ValueError("the active time of a consumer is out of range")
+
+
+def _consumers(stream: Stream) -> list[Consumer]:
+    groups = (stream.groups[name].consumers for name in sorted(stream.groups))
+    return [consumers[name] for consumers in groups for name in sorted(consumers)]
