@@ -24,12 +24,8 @@ def public_names() -> dict[str, Iterable[str]]:
     source = Path(plugin.__file__).read_text("utf-8")
     return {
         "Python names": [*testing._MODULE_OF, "aioredis"],
-        "programs": project["scripts"].keys() - {"pyredis"},  # the tools are provisional
-        "directives of pyredis": [
-            name
-            for name in BY_NAME.keys() & NOT_IN_REDIS["pyredis"].split()
-            if not name.startswith("raft-")  # Raft groups are provisional.
-        ],
+        "programs": project["scripts"],
+        "directives of pyredis": BY_NAME.keys() & NOT_IN_REDIS["pyredis"].split(),
         "fixtures of pytest": [name for name in vars(plugin) if name.startswith("pyredis_")],
         "markers of pytest": re.findall(r'"markers",\s*"(\w+)', source),
         "options of pytest": re.findall(r'\.add(?:option|ini)\(\s*"([\w-]+)', source),

@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from pyredis.base.system import files
+from pyredis.base.system.replacing import replace_file
 from pyredis.base.system.text import read_text
 from pyredis.cluster.server.bus_access import NO_SECRET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import ConfigError
-from pyredis.config.file import overwrite_instead
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.server.assembly import StartError
 from pyredis.server.data_node import DataServer
@@ -40,9 +39,6 @@ class InUseError(Exception):
 class NodesFile:
     """The ``nodes.conf`` file: locked by one process, and replaced atomically.
 
-    Only the lock holder writes, so the temporary file has a fixed name, and one left by a crash is
-    overwritten the next time.
-
     As in Redis, a durable write syncs the temporary file before the rename and the directory after
     it. A write that only has to survive a crash of the process omits both syncs.
     """
@@ -68,30 +64,8 @@ class NodesFile:
         Raises OSError, in which case the file has the old or the new contents.
         """
         data = text.encode("utf-8", "surrogateescape")
-        try:
-            self._replace(data, is_synced=is_synced)
-        except OSError as error:
-            # A file that cannot be renamed over, such as a bind mount, is overwritten.
-            overwrite_instead(error, self.path, data)
-
-    def _replace(self, data: bytes, *, is_synced: bool) -> None:
-        temporary = f"{self.path}.tmp"
-        fd = files.open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o644)
-        try:
-            with open(fd, "wb") as file:
-                with suppress(OSError):  # not every file system has modes
-                    files.copy_mode(self.path, fd)
-                file.write(data)
-                file.flush()
-                if is_synced:
-                    files.sync(fd)
-            self._lock.replace_with(temporary)
-        except BaseException:
-            with suppress(OSError):
-                os.unlink(temporary)
-            raise
-        if is_synced:
-            files.sync_directory(os.path.dirname(self.path))
+        with self._lock.with_spare_descriptor():
+            replace_file(self.path, [data], is_synced=is_synced, lock=self._lock)
 
 
 class ClusterServer(DataServer):

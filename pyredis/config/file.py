@@ -37,15 +37,8 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from pyredis.base.system.files import (
-    copy_mode,
-    join,
-    open_descriptor,
-    rename,
-    sync,
-    sync_directory,
-    with_slashes,
-)
+from pyredis.base.system.files import join, with_slashes
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.base.system.text import files_matching, read_utf8
 from pyredis.config.config import Config, LineError, SentinelLine
 from pyredis.config.kinds import ConfigError, Line, as_words, decode, encode, quoted
@@ -534,31 +527,6 @@ def rewrite_file(
 # --- I/O: everything below accesses the disk ----------------------------------------------
 
 
-_CANNOT_RENAME = (errno.EBUSY, errno.EXDEV, errno.EROFS, errno.EACCES, errno.EPERM)
-
-
-def overwrite_instead(error: OSError, path: str, content: bytes) -> None:
-    """Write and sync a file in place, if ``error`` shows that it cannot be replaced by a rename.
-
-    Not atomic if the power fails, but a full disk leaves the old content. Raises ``error`` if that
-    has another cause, and OSError if this write fails too.
-    """
-    # Differs from Redis: it never saves a file that is a mount point (EBUSY), as the files of most
-    # containers are, or one whose directory is not writable.
-    if error.errno not in _CANNOT_RENAME or not os.access(path, os.W_OK):
-        raise error
-    with open(path, "r+b") as file:
-        # Empty lines are valid at the end of both contents. They reserve the space first, and
-        # then cover the old tail, so the file is valid between any two system calls.
-        size = file.seek(0, os.SEEK_END)
-        file.write(b"\n" * (len(content) - size))
-        file.seek(0)
-        file.write(content.ljust(size, b"\n"))
-        file.flush()
-        sync(file.fileno())
-        file.truncate(len(content))
-
-
 class DiskFiles:
     """The implementation of `Files` on the real file system."""
 
@@ -573,35 +541,8 @@ class DiskFiles:
             pass
 
     def replace(self, path: str, content: bytes) -> None:
-        """Replace the content of a file and sync it. Raises OSError.
-
-        The change is atomic wherever the file can be renamed over. The mode is kept; a new file
-        gets 0644, less the umask.
-        """
-        path = os.path.realpath(path)  # replace a symlink's target, not the symlink
-        try:
-            self._replace_by_rename(path, content)
-        except OSError as error:
-            overwrite_instead(error, path, content)
-
-    @staticmethod
-    def _replace_by_rename(path: str, content: bytes) -> None:
-        temporary = f"{path}.{os.getpid()}.tmp"
-        with suppress(FileNotFoundError):
-            os.unlink(temporary)
-        handle = open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o644)
-        try:
-            with open(handle, "wb") as file:
-                with suppress(FileNotFoundError):
-                    copy_mode(path, handle)
-                file.write(content)
-                file.flush()
-                sync(handle)
-            rename(temporary, path)
-        except BaseException:
-            os.unlink(temporary)
-            raise
-        sync_directory(os.path.dirname(path))
+        """Replace the content of a file and sync it. A new one is private. Raises OSError."""
+        replace_file(path, [content], mode=PRIVATE)
 
 
 def resolve_dir(base: str, path: str) -> str:

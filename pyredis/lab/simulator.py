@@ -73,12 +73,21 @@ def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> 
         yield from map(function, seeds)
         return
     from concurrent.futures import ProcessPoolExecutor  # imports all of multiprocessing
+    from multiprocessing import active_children
 
     from pyredis.base.system.interpreter import safe_path
 
-    with safe_path(), ProcessPoolExecutor(jobs) as pool:
+    with safe_path():
+        pool, others = ProcessPoolExecutor(jobs), set(active_children())
         try:
-            yield from pool.map(function, seeds, chunksize=min(_BATCH, len(seeds) // jobs + 1))
+            results = pool.map(function, seeds, chunksize=min(_BATCH, len(seeds) // jobs + 1))
+        except (OSError, RuntimeError):
+            # A pool that cannot start a process or its thread would wait for its workers for ever.
+            for worker in set(active_children()) - others:
+                worker.kill()
+            raise
+        try:
+            yield from results
         finally:
             pool.shutdown(cancel_futures=True)  # the caller may stop iterating early
 

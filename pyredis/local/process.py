@@ -19,6 +19,7 @@ from typing import Any, Final, Self
 
 from pyredis.base.system import linux, processes
 from pyredis.base.system.interpreter import child_environment
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.kinds import encode, quoted
 from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_cluster_port
@@ -469,9 +470,8 @@ class Member(Process):
             OSError: The file cannot be written.
         """
         own = (f"port {self.port}", f"bind {self.host}", f"dir {quoted(str(self.folder))}")
-        temporary = self.config_path.with_suffix(".tmp")  # A full disk must leave the old file.
-        temporary.write_bytes(encode("\n".join([*own, *self.node.directives, ""])))
-        temporary.replace(self.config_path)
+        text = "\n".join([*own, *self.node.directives, ""])
+        replace_file(self.config_path, [encode(text)], mode=PRIVATE, is_synced=False)
 
     def use(self, program: Program) -> None:
         """Run another program on the same files from the next start on, as in an upgrade.

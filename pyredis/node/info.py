@@ -308,7 +308,7 @@ def _persistence(node: DataNode) -> Text:
             "aof_pending_rewrite:0\r\n"  # as in Redis since version 4
             f"aof_buffer_length:{aof.feed.buffered_bytes}\r\n"
             f"aof_pending_bio_fsync:{_BIT[aof.feed.syncing]}\r\n"
-            f"aof_delayed_fsync:{aof.feed.stats.delayed_syncs}\r\n"
+            "aof_delayed_fsync:0\r\n"
         )
     if loading is not None:
         yield (

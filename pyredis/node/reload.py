@@ -63,6 +63,8 @@ def reload_aof(node: DataNode) -> None:
         raise Error(_NO_DISK)
     if engine.ks.unit.depth:
         raise Error("ERR DEBUG LOADAOF cannot be part of a transaction")
+    if refusal := saver.claims.take_aof():  # Loading may truncate it.
+        raise Error(f"ERR {refusal}")
     with engine.replacing_data():
         _replay_aof(node, folder)
     if not aof.on:
@@ -86,12 +88,13 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
     try:
         aof.feed.flush_and_sync()
         aof.files.read()
+        if aof.files.manifest.empty:
+            raise LoadError("There is no append-only file to load.")
         loader.functions.put_all([], Policy.FLUSH)
-        if not aof.files.manifest.empty:
-            loading = AofLoading(loader, folder, aof.files.manifest)
-            loader.set_loading(loading)  # clients may be served during a slow script in the AOF
-            while loading.step() is not None:
-                pass
+        loading = AofLoading(loader, folder, aof.files.manifest)
+        loader.set_loading(loading)  # clients may be served during a slow script in the AOF
+        while loading.step() is not None:
+            pass
     except BaseException as error:
         for db, (data, expires) in zip(dbs, contents, strict=True):
             db.adopt(data, expires)

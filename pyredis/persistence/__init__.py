@@ -8,7 +8,8 @@ file is complete).
 
 The modules in this folder use it on behalf of a server: ``store`` (atomic file replacement),
 ``loading`` (incremental loading), ``loader`` (what a server loads, and how it is installed),
-``child`` (the background child process) and ``saver`` (SAVE, BGSAVE and save points).
+``newest`` (whether that is the snapshot or the AOF), ``child`` (the background child process),
+``saver`` (SAVE, BGSAVE and save points) and ``claims`` (which files it may write).
 
 ``aof/`` implements the append-only file: ``manifest`` (the list of its files), ``feed`` (appending
 and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF directory),

@@ -4,7 +4,8 @@
 module records which load is in progress; during it, clients receive -LOADING. Besides the startup,
 a replica's full synchronization, DEBUG RELOAD and Raft's snapshots use it.
 
-Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'.
+Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'. Differs from Redis: with
+``startup-guard``, the newer of the AOF and the snapshot is loaded (``newest.py``).
 """
 
 from __future__ import annotations
@@ -12,8 +13,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.aof.loading import AofLoading
+from pyredis.persistence.aof.loading import AofError, AofLoading
 from pyredis.persistence.loading import LoadError, Loading, log_summary
+from pyredis.persistence.newest import Age, snapshot_age
+from pyredis.persistence.store import free_name
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
@@ -62,8 +65,8 @@ class DataLoader:
     def begin_loading(self) -> bool:
         """Start loading at startup. Return False if there is nothing to load. Raises LoadError.
 
-        If appendonly is set, only the AOF is loaded and any RDB file is ignored. The caller then
-        calls ``load_slice`` until it returns None. Meanwhile, clients receive -LOADING.
+        The caller then calls ``load_slice`` until it returns None. Meanwhile, clients receive
+        -LOADING.
         """
         disk = self._disk
         assert disk is not None
@@ -75,14 +78,27 @@ class DataLoader:
             )
         aof = self._aof
         aof.prepare()
-        if self.engine.config.appendonly:
-            loading = aof.begin_loading(self)
-            if loading is None:
-                aof.open()
-                return False
-            self.set_loading(loading)
-            return True
-        name = self.engine.config.dbfilename
+        config = self.engine.config
+        if config.startup_guard:
+            try:
+                uses_aof = self._prefers_aof(disk)
+            except OSError as error:
+                raise AofError(f"Can't examine the data in {disk.folder}: {error}") from error
+        else:
+            uses_aof = config.appendonly
+        if uses_aof:
+            if loading := aof.begin_loading(self):
+                self.set_loading(loading)
+                return True
+            if disk.exists(config.dbfilename):
+                self.engine.log(
+                    "warning",
+                    f"Warning: there is no append-only file, and with startup-guard no, "
+                    f"{config.dbfilename} is not loaded in its place.",
+                )
+            aof.open()
+            return False
+        name = config.dbfilename
         try:
             file = disk.open(name)
         except FileNotFoundError:
@@ -93,6 +109,51 @@ class DataLoader:
             ) from error
         self.set_loading(Loading(self, file))
         return True
+
+    def _prefers_aof(self, disk: Disk) -> bool:
+        """Return whether to start from the AOF, even from a new one, and not from the snapshot.
+
+        Raises AofError if newer data would be ignored, and OSError.
+        """
+        config, aof = self.engine.config, self._aof
+        if config.appendonly:
+            aof.files.upgrade_legacy_file()
+            aof.files.check_unlisted()
+        elif aof.saver.claims.is_aof_foreign():
+            return False
+        sizes = aof.files.sizes()
+        if not sizes:
+            return config.appendonly and not disk.exists(config.dbfilename)
+        age = snapshot_age(disk, config.dbfilename, sizes)
+        if not config.appendonly:
+            if age in (Age.OLDER, Age.OLDER_IN_LATER_FILE):
+                name = next(iter(sizes)).partition("/")[0]
+                raise AofError(
+                    f"With appendonly no, the newest data in {disk.folder} would be ignored: that "
+                    f"of {name}. Start with appendonly yes, or move {name} away to do without it."
+                )
+            aof.supersede()
+            return False
+        if age is Age.NEWER:
+            self.engine.log("warning", f"Loading {config.dbfilename}, which is newer than the AOF.")
+            return False
+        if age in (Age.UNCLEAR, Age.OLDER_IN_LATER_FILE):
+            self._set_snapshot_aside(disk)
+        return True
+
+    def _set_snapshot_aside(self, disk: Disk) -> None:
+        """Rename a snapshot that may have other data than the AOF, before a save replaces it."""
+        if self._aof.saver.claims.is_snapshot_foreign():
+            return
+        config = self.engine.config
+        name = free_name(disk, f"{config.dbfilename}.unused")
+        disk.rename(config.dbfilename, name)
+        self.engine.log(
+            "warning",
+            f"The data comes from the AOF. So that no save replaces {config.dbfilename}, it is now "
+            f"{name}. To load that instead: stop, rename it back, and move {config.appenddirname} "
+            "away.",
+        )
 
     def load_slice(self) -> float | None:
         """Load one time slice. Return the seconds to wait before the next, or None at the end.
@@ -119,7 +180,8 @@ class DataLoader:
                 self.keys_loaded = loading.keys_loaded
                 self.keys_expired = loading.keys_expired
                 self._aof.loaded(loading)
-                self._aof.open()
+            if self.engine.config.appendonly:
+                self._aof.open(anew=isinstance(loading, Loading))
         return pause_s
 
     # For every load

@@ -22,11 +22,12 @@ Modeled on Redis' ``serverCron`` and ``rdb.c``. The log messages match Redis'.
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.base.interfaces.system import ChildEnd, Disk, Input, Report
 from pyredis.engine.gates import GateOrder, rdb_save_failed
+from pyredis.persistence.claims import Claims
 from pyredis.persistence.loading import key_delay_us
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
@@ -95,6 +96,8 @@ class Saver:
         self.indexes = indexes
         self._used_bytes = used_bytes
         self.disk: Disk | None = None
+        self.claims = Claims()
+        self.aof_mark: Callable[[], dict[str, object]] = dict  # the AUX field of ``newest.py``
         self.running: BackgroundSave | None = None
         self.scheduled = False
         self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
@@ -161,6 +164,7 @@ class Saver:
         if self.in_progress:
             raise Error(_IN_PROGRESS)
         self._need_disk()
+        self._need_claim()
         self.saves += 1
         if not self.write_file():
             raise Error("ERR")
@@ -173,7 +177,10 @@ class Saver:
         if self.running is not None:
             self.kill_child()
             self.running = self.running._replace(superseded=True)
-        if not self._store(self.place(), self.engine.host.process_id, lambda keys: None):
+        file, process_id = self.place(), self.engine.host.process_id
+        if not (
+            self._claim() and self._store(file, self.aof_mark(), process_id, lambda keys: None)
+        ):
             return False
         self._saved(self.engine.ks.dirty)
         return True
@@ -187,6 +194,7 @@ class Saver:
         if self.in_progress:
             raise Error(_IN_PROGRESS)
         self._need_disk()
+        self._need_claim()
         other = self.child.purpose
         if in_transaction or (other and may_wait):
             # Never fork inside a transaction: the snapshot would contain only part of it.
@@ -216,10 +224,13 @@ class Saver:
             return False
         self.saves += 1
         self._tried_ms = engine.monotonic_ms
-        file = self.place()
+        if not self._claim():
+            self._set_status(ok=False)
+            return False
+        file, mark = self.place(), self.aof_mark()
 
         def job(process_id: int, report: Report) -> bool:
-            return self._store(file, process_id, report, self.child.copy)
+            return self._store(file, mark, process_id, report, self.child.copy)
 
         try:
             process_id = self.child.start("rdb", CHILD_TITLE, job, self._child_ended)
@@ -307,8 +318,23 @@ class Saver:
             raise Error(_NO_DISK)
         return self.disk
 
+    def _need_claim(self) -> None:
+        if refusal := self.claims.take_snapshot():
+            raise Error(f"ERR {refusal}")
+
+    def _claim(self) -> bool:
+        """Claim the RDB file, or log why not and return False."""
+        if refusal := self.claims.take_snapshot():
+            self.engine.log("warning", refusal)
+        return not refusal
+
     def _store(
-        self, file: RdbFile, process_id: int, report: Report, copy: Snapshot | None = None
+        self,
+        file: RdbFile,
+        mark: Mapping[str, object],
+        process_id: int,
+        report: Report,
+        copy: Snapshot | None = None,
     ) -> bool:
         """Write the RDB file, in the server or in a child. Return whether that succeeded."""
         config = self.engine.config
@@ -317,7 +343,7 @@ class Saver:
                 file.disk,
                 file.name,
                 _temporary(process_id),
-                self.chunks(report, copy=copy),
+                self.chunks(report, copy=copy, mark=mark),
                 gradual=config.rdb_save_incremental_fsync,
             )
         except StoreError as error:
@@ -333,11 +359,13 @@ class Saver:
         aof_base: bool = False,
         parts: Collection[SnapshotPart] = ALL,
         copy: Snapshot | None = None,
+        mark: Mapping[str, object] | None = None,
     ) -> Iterator[bytes]:
         """Yield an RDB snapshot in chunks, reporting progress and applying rdb-key-save-delay.
 
         ``parts`` selects what to include: "data", "functions" or both. ``aof_base`` marks the
-        snapshot as the base file of an AOF. ``copy`` is written instead of the live data.
+        snapshot as the base file of an AOF. ``copy`` is written instead of the live data. ``mark``
+        has further AUX fields.
         """
         engine = self.engine
         config = self.engine.config
@@ -371,7 +399,7 @@ class Saver:
         functions = snapshot.functions if "functions" in parts else []
         dbs = snapshot.keyspace.dbs if "data" in parts else []
         indexes = snapshot.indexes if "data" in parts else None
-        fields = snapshot.aux | {"aof-base": int(aof_base)}
+        fields = {**snapshot.aux, "aof-base": int(aof_base), **(mark or {})}
         aux = [(name.encode(), str(value).encode()) for name, value in fields.items()]
         for chunk in write(dbs, aux, functions, options, on_key, on_newer, indexes):
             yield chunk

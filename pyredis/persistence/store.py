@@ -8,6 +8,7 @@ unchanged and the temporary file is removed.
 from __future__ import annotations
 
 import contextlib
+import itertools
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
@@ -46,6 +47,12 @@ def store(
         disk.sync_directory()
     except OSError as error:
         raise StoreError(f"Failed to fsync directory while saving DB: {error.strerror}") from error
+
+
+def free_name(disk: Disk, name: str) -> str:
+    """Return ``name`` if no file has it, or else the first unused of ``name-2``, ``name-3``..."""
+    names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
+    return next(each for each in names if not disk.exists(each))
 
 
 def _fill(disk: Disk, temporary: str, chunks: Iterable[bytes], gradual: bool) -> None:

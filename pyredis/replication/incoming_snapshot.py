@@ -192,6 +192,8 @@ class IncomingSnapshot:
         """Rename the verified temporary file to the RDB file. Raises IncomingSnapshotError."""
         disk, name = self._disk, self._engine.config.dbfilename
         assert disk is not None
+        if self._saver.claims.is_snapshot_foreign():
+            return  # This server has no save points, and shares its folder.
         try:
             disk.rename(self._name, name)
             self._name = ""

@@ -5,11 +5,13 @@ from __future__ import annotations
 import gc
 from typing import ClassVar
 
-from pyredis.config.config import Config
+from pyredis.config.config import Config, ConfigError
 from pyredis.node.node import DataNode
 from pyredis.server.assembly import DataKind, NodeKind
 from pyredis.server.net.startup import load_data
-from pyredis.server.process.process import OomScore
+from pyredis.server.process.locks import DataLocks
+from pyredis.server.process.log import Log
+from pyredis.server.process.process import OomScore, Supervisor
 from pyredis.server.program import Program
 
 
@@ -19,6 +21,15 @@ class DataServer(Program):
     kind: ClassVar[type[NodeKind[DataNode]]] = DataKind
 
     node: DataNode
+
+    def __init__(
+        self, config: Config, path: str | None, log: Log, supervisor: Supervisor, home: str
+    ) -> None:
+        self._locks = DataLocks(config)
+        super().__init__(config, path, log, supervisor, home)
+        self.node.saver.claims = self._locks
+        # A client may start the next server as soon as it sees its connection close.
+        self.engine.jobs.on_exit.append(self._locks.finish)
 
     @classmethod
     def letter(cls, config: Config) -> str:
@@ -30,6 +41,7 @@ class DataServer(Program):
         node = self.node
         self.log("notice", "Server initialized")
         node.replication.on_role_change.append(self._on_role)
+        node.aof.errors.on_writes_stuck = self._withhold_replies
         if self.engine.role != "master":
             self._on_role()
         _tame_garbage_collector()
@@ -51,6 +63,28 @@ class DataServer(Program):
     def drop_temporary(self) -> None:
         """Remove the temporary file of a snapshot that is being written."""
         self.node.saver.drop_temporary()
+
+    def _open(self) -> bool:
+        """Open the ports, and lock the data files. Log and return False on failure."""
+        if not super()._open():
+            return False
+        try:
+            self._locks.follow()
+        except ConfigError as error:
+            self.log("warning", str(error))
+            return False
+        return True
+
+    def _on_child(self, title: str) -> None:
+        self._locks.release()
+        super()._on_child(title)
+
+    def _withhold_replies(self) -> None:
+        """Disconnect the clients of this batch, whose writes the AOF could not take."""
+        engine = self.engine
+        for session in filter(None, [*engine.with_output, engine.running]):
+            if session.out and not session.is_node:
+                engine.close(session, "now")
 
     def _is_primary(self) -> bool:
         return self.engine.role == "master"

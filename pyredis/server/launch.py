@@ -10,6 +10,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
+from pyredis.base.shortage import system_failure
 from pyredis.base.system import NAME, UNAVAILABLE_DIRECTIVES, processes
 from pyredis.base.system.files import with_slashes
 from pyredis.base.system.text import read_utf8
@@ -79,7 +80,13 @@ def launch(
         return 1
     if choose is not None:
         program = choose(config)
-    return serve(program, config, path, arguments)
+    try:
+        return serve(program, config, path, arguments)
+    except Exception as error:
+        if not (failure := system_failure(error)):
+            raise
+        print(f"{PROGRAM}: {failure}", file=sys.stderr)
+        return 1
 
 
 def version_line() -> str:

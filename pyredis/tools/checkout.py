@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyredis.base.printing import echo
+from pyredis.base.shortage import system_failure
 from pyredis.lab.tracebacks import (
     PACKAGES,
     ROOT,
@@ -170,9 +171,10 @@ def run_lab(run: Callable[[], int], program: str) -> int:
     except KeyboardInterrupt as interrupt:
         report_interruption(traceback.extract_tb(interrupt.__traceback__), edits)
         raise
-    except BrokenPipeError:
-        raise
     except Exception as error:
+        # An edit of the server may well use up the memory, but it does no I/O.
+        if system_failure(error) and not (edits.lines and isinstance(error, MemoryError)):
+            raise
         if not (edits.lines or is_from_server(error)):
             raise  # This is a bug of the lab, whose report needs the whole traceback.
         lines = "\n".join(error_lines(error, edits.paths()))

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from pyredis.base.printing import escaped
+from pyredis.base.shortage import system_failure
 from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
 from pyredis.base.version import VERSION
@@ -103,19 +104,26 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
     program = NAMES.get(called)
     title = called
     if program is None:
-        if words and words[0] in ("-v", "--version"):
-            print(f"pyredis {VERSION}")
-            return 0
-        if not words or words[0] in ("-h", "--help", "help"):
-            print(USAGE, end="")
-            return 0 if words else 1
+        if not words or words[0] in ("-v", "--version", "-h", "--help", "help"):
+            return _guarded(lambda: _describe(words), "pyredis")
         program = words[0]
         if program not in COMMANDS:
             print(f"pyredis: unknown command {words[0]!r}\n\n{USAGE}", end="", file=sys.stderr)
             return 2
         title = f"pyredis {words.pop(0)}"
+    return _guarded(lambda: _run(program, words, title), title)
+
+
+def _describe(words: list[str]) -> int:
+    is_version = words[:1] in (["-v"], ["--version"])
+    print(f"pyredis {VERSION}\n" if is_version else USAGE, end="")
+    return 0 if words else 1
+
+
+def _guarded(run: Callable[[], int], title: str) -> int:
+    """Return the exit status of a command, and report any failure that is no bug in one line."""
     try:
-        status = _run(program, words, title)
+        status = run()
         sys.stdout.flush()
         return status
     except (ToolError, ClientError) as error:
@@ -123,10 +131,24 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
         return 1
     except BrokenPipeError:
         # The reader of the output has ended, as "| head" does.
-        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        _discard_output()
         return 141
     except KeyboardInterrupt:
         return 130
+    except Exception as error:
+        if not (failure := system_failure(error)):
+            raise
+        try:
+            sys.stdout.flush()
+        except OSError:
+            _discard_output()
+        print(escaped(f"{title}: {failure}"), file=sys.stderr)
+        return 2  # Status 1 is a verdict of several tools, such as "the file is damaged".
+
+
+def _discard_output() -> None:
+    """Drop what standard output could not take. Python would try again at exit, and complain."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 if __name__ == "__main__":

@@ -17,13 +17,13 @@ import re
 import sys
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Final, Literal, NamedTuple, get_args
 
 from pyredis.base.quorum import majority
-from pyredis.base.system import files, processes
+from pyredis.base.system import processes
 from pyredis.base.system.interpreter import python_command
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError
 from pyredis.persistence.aof.position import Position
@@ -441,14 +441,7 @@ def sentinel_lines(
 
 def _write(path: Path, lines: Iterable[str], comment: str = _GENERATED) -> None:
     """Replace a file atomically. Only its owner may read it, since it has the password."""
-    temporary = path.with_suffix(".new")
-    with open(
-        temporary, "w", encoding="utf-8", opener=partial(files.open_descriptor, mode=0o600)
-    ) as file:
-        file.write(comment + "\n".join(lines) + "\n")
-        file.flush()
-        files.sync(file.fileno())
-    files.rename(str(temporary), str(path))
+    replace_file(path, [(comment + "\n".join(lines) + "\n").encode()], mode=PRIVATE)
 
 
 # The commands

@@ -183,11 +183,7 @@ def test_waitaof_replies_when_the_background_sync_has_ended(server: RecordedServ
     assert aof_outcomes(server.last_send_to(writer)) == {"a"}
 
 
-@pytest.mark.parametrize("duration_ms", [0, 2 * SECOND_MS], ids=["postponed", "written"])
-def test_waitaof_needs_another_sync_for_a_write_during_one(
-    server: RecordedServer, duration_ms: int
-) -> None:
-    """A write is postponed while a sync runs, but for at most two seconds."""
+def test_waitaof_needs_another_sync_for_a_write_during_one(server: RecordedServer) -> None:
     writer = server.start(*EVERYSEC).connect()
     server.forget()
     writer("SET", "a", 1)
@@ -195,9 +191,8 @@ def test_waitaof_needs_another_sync_for_a_write_during_one(
         server.advance(SECOND_MS)
         server.first(f"begin {SYNC}")
         writer("SET", "b", 1)
-        server.advance(duration_ms)
+        assert keys_in(server.last_send_to(writer).written) == "a b"
         block(server, writer, "WAITAOF", 1, 0, 0)
-        assert keys_in(server.now().written) == ("a b" if duration_ms else "a")
     finish_background_sync(server)
     server.advance(SECOND_MS)
     assert writer.read() == [1, 0]

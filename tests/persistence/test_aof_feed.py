@@ -121,31 +121,13 @@ def test_everysec_syncs_in_the_background_once_a_second() -> None:
     assert not sim.disk.pending  # nothing new was written
 
 
-def test_write_waits_at_most_two_seconds_for_a_running_fsync() -> None:
-    sim = server()
-    sim("SET", "a", 1)
-    sim.tick(1100)
-    before = written(sim)
-    sim("SET", "a", 2)
-    for _ in range(19):
-        sim.tick(100)
-    assert written(sim) == before
-    assert info(sim, "aof_buffer_length") == str(len(wire((b"SET", b"a", b"2"))))
-    sim.tick(100)
-    assert written(sim) == before + wire((b"SET", b"a", b"2"))
-    assert info(sim, "aof_delayed_fsync") == "1"
-    assert "Asynchronous AOF fsync is taking too long" in sim.log[-1]
-
-
-def test_postponed_write_proceeds_when_the_fsync_ends() -> None:
+def test_a_write_does_not_wait_for_a_running_fsync() -> None:
     sim = server()
     sim("SET", "a", 1)
     sim.tick(1100)
     sim("SET", "a", 2)
-    sim.disk.finish_syncs()
-    sim.tick(100)
-    assert written(sim).endswith(wire((b"SET", b"a", b"2")))
-    assert info(sim, "aof_delayed_fsync") == "0"
+    assert info(sim, "aof_pending_bio_fsync") == "1"
+    assert again(sim)("GET", "a") == b"2"
 
 
 def test_appendfsync_no_never_syncs() -> None:
@@ -293,15 +275,13 @@ def test_an_fsync_that_cannot_start_rejects_writes(monkeypatch: pytest.MonkeyPat
     assert sim("SET", "a", 2) == b"MISCONF Errors writing to the AOF file: no thread"
 
 
-@pytest.mark.parametrize(("policy", "status"), [("always", 1), ("everysec", None)])
-def test_an_internal_error_in_a_flush_exits_only_with_always(
-    policy: str, status: int | None, monkeypatch: pytest.MonkeyPatch
-) -> None:
+@pytest.mark.parametrize("policy", ["always", "everysec", "no"])
+def test_an_internal_error_in_a_flush_exits(policy: str, monkeypatch: pytest.MonkeyPatch) -> None:
     sim = server(appendfsync=policy)
     monkeypatch.setattr(sim.node.aof.feed, "flush", Mock(side_effect=MemoryError))
     with pytest.raises(MemoryError):
         sim.node.aof.flush()
-    assert sim.engine.exit_status == status
+    assert sim.engine.exit_status == 1
 
 
 def test_full_disk_rejects_writes_until_space_is_freed() -> None:

@@ -93,12 +93,12 @@ def test_all_data_survive_a_restart(preamble: str, rewritten: bool) -> None:
     assert server("XINFO", "STREAM", "empty")[7] == 0 or server("XLEN", "empty") == 0
 
 
-def test_rdb_file_alone_is_not_loaded_and_a_warning_is_logged() -> None:
+def test_without_the_guard_an_rdb_file_alone_is_not_loaded() -> None:
     disk = SimDisk()
     server = SimServer(disk, appendonly="no")
     server("SET", "a", 1)
     server("SAVE")
-    server = again(server)
+    server = again(server, startup_guard="no")
     assert server("DBSIZE") == 0
     assert any("dump.rdb is not loaded" in line for line in server.log)
 
@@ -400,3 +400,16 @@ def test_debug_loadaof_continues_the_sequence_numbers_of_the_manifest() -> None:
 
 def test_bgrewriteaof_fails_without_a_disk(client: Any) -> None:
     assert client("BGREWRITEAOF") == b"ERR this server has no disk"
+
+
+@pytest.mark.parametrize("version", [9, 10, 11])
+def test_the_inactive_time_of_a_consumer_survives_a_snapshot(version: int) -> None:
+    server = SimServer(SimDisk(), appendonly="no", rdb_version=version)
+    server("XADD", "s", "1-1", "a", "b")
+    server("XGROUP", "CREATE", "s", "g", 0)
+    for consumer in ("bob", "bob", "alice"):
+        server("XREADGROUP", "GROUP", "g", consumer, "STREAMS", "s", ">")
+        server.tick(1000)
+    server("SAVE")
+    consumers = again(server, appendonly="no")("XINFO", "CONSUMERS", "s", "g")
+    assert [(each[5], each[7]) for each in consumers] == [(1000, -1), (2000, 3000)]

@@ -19,8 +19,6 @@ from tests.support.systems import unix_module
 
 resource = unix_module("resource")
 
-# Many tests kill a server, or read its files, right after a reply. With everysec, a running fsync
-# postpones writes, so the files could lack the last commands.
 ON = ("--appendonly", "yes", "--appendfsync", "no")
 EVERYSEC = ("--appendfsync", "everysec")  # for tests that wait until their writes are in the file
 
@@ -97,9 +95,9 @@ def test_we_load_the_aof_of_redis(tmp_path: Path, form: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("policy", "kills"), [("always", 3), ("everysec", 1)])
 def test_sigkill_under_load_loses_no_durable_write(policy: str, kills: int) -> None:
-    acknowledged, lost, promised = crash.run(kills, policy, seed=1)
-    assert acknowledged >= promised > 0, "otherwise nothing was checked"
-    assert policy != "always" or not lost
+    acknowledged, lost = crash.run(kills, policy, seed=1)
+    assert acknowledged > 0, "otherwise nothing was checked"
+    assert not lost
 
 
 @pytest.mark.needs("pgrep")
@@ -168,8 +166,10 @@ def test_server_recovers_from_a_full_disk(tmp_path: Path) -> None:
         client("SET", "a", "x" * 1000)
         unlimited = resource.RLIM_INFINITY
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (1500, unlimited))
-        client("SET", "b", "x" * 1000)
-        until(lambda: client("SET", "c", 1).startswith(b"MISCONF Errors writing to the AOF file"))
+        client.send("SET", "b", "x" * 1000)
+        assert client.socket.recv(100) == b""  # An OK would confirm what a crash loses.
+        client = node.client()
+        assert client("SET", "c", 1).startswith(b"MISCONF Errors writing to the AOF file")
         node.wait_for("Short write to the AOF")
         resource.prlimit(node.process.pid, resource.RLIMIT_FSIZE, (unlimited, unlimited))
         node.wait_for("AOF write error looks solved, Redis can write again.")

@@ -13,7 +13,6 @@ from tests.support.simlog import Switch, again, info, last_file, off_and_on, rew
 from tests.support.simserver import SimServer
 
 SYNC_PERIOD_MS = 1000
-POSTPONEMENT_MS = 2000  # the longest that a write waits for a running fsync
 CONFIRMED = [[1, 0]]
 
 
@@ -43,13 +42,11 @@ def syncing_server() -> SimServer:
     return server
 
 
-@pytest.mark.parametrize("duration_ms", [0, POSTPONEMENT_MS], ids=["buffered", "written"])
-def test_an_fsync_confirms_only_the_writes_from_before_its_start(duration_ms: int) -> None:
+def test_an_fsync_confirms_only_the_writes_from_before_its_start() -> None:
     server = SimServer(SimDisk())
     early = waiting_writer(server, "early")
     start_fsync(server)
     late = waiting_writer(server, "late")
-    server.tick(duration_ms)
     assert (early.replies(), late.replies()) == ([], [])
 
     finish_fsync(server)
@@ -117,18 +114,6 @@ def test_each_fsync_begins_one_second_after_the_previous_one() -> None:
         assert info(server, "aof_pending_bio_fsync") == "1"
 
 
-def test_each_postponement_lasts_two_seconds_from_its_first_write() -> None:
-    server = syncing_server()
-    for count in ("1", "2"):
-        server("INCR", "n")
-        server.tick(POSTPONEMENT_MS - 1)
-        server("INCR", "n")
-        assert info(server, "aof_buffer_length") != "0"
-        server.tick(1)
-        assert info(server, "aof_buffer_length") == "0"
-        assert info(server, "aof_delayed_fsync") == count
-
-
 @pytest.mark.parametrize("switch", [rewrite, off_and_on])
 def test_the_fsync_of_a_previous_file_confirms_nothing_in_the_new_one(switch: Switch) -> None:
     server = syncing_server()
@@ -142,14 +127,14 @@ def test_the_fsync_of_a_previous_file_confirms_nothing_in_the_new_one(switch: Sw
 
 
 @pytest.mark.parametrize("switch", [rewrite, off_and_on])
-def test_a_postponed_write_is_stored_once_when_the_file_changes(switch: Switch) -> None:
+def test_a_write_during_an_fsync_is_stored_once_when_the_file_changes(switch: Switch) -> None:
     server = syncing_server()
     server("INCR", "n")
     switch(server)
     assert again(server)("GET", "n") == b"1"
 
 
-def test_debug_loadaof_keeps_a_postponed_write() -> None:
+def test_debug_loadaof_keeps_a_write_during_an_fsync() -> None:
     server = syncing_server()
     server.engine.config.enable_debug_command = "yes"
     server("INCR", "n")
@@ -161,7 +146,6 @@ def test_a_successful_fsync_does_not_end_a_write_error() -> None:
     server = syncing_server()
     server.disk.room_bytes = 0
     server("SET", "a", 1)
-    server.tick(POSTPONEMENT_MS)
     finish_fsync(server)
     assert server("SET", "b", 1).startswith(b"MISCONF")
 

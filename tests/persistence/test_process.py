@@ -12,7 +12,16 @@ from typing import Any
 import pytest
 
 from tests.support import WireClient
-from tests.support.processes import children_of, fill, info, real, running, system_release, until
+from tests.support.processes import (
+    children_of,
+    data_files,
+    fill,
+    info,
+    real,
+    running,
+    system_release,
+    until,
+)
 from tests.support.samples import VALUES
 from tests.support.systems import unix_module
 
@@ -46,7 +55,7 @@ def test_data_survive_a_restart(tmp_path: Path) -> None:
         client.send("SHUTDOWN", "SAVE")
         assert node.finish() == 0
         assert "DB saved on disk" in node.log
-    assert os.listdir(tmp_path) == ["dump.rdb"]
+    assert data_files(tmp_path) == ["dump.rdb"]
     with running(tmp_path, "--rdbcompression", "no") as node:
         assert "DB loaded from disk: " in node.log
         client = node.client()
@@ -93,7 +102,7 @@ def test_dir_can_be_changed_at_runtime(tmp_path: Path) -> None:
         client = node.client()
         assert client("CONFIG", "SET", "dir", str(other), "dbfilename", "x.rdb") == b"OK"
         assert client("SAVE") == b"OK"
-        assert os.listdir(other) == ["x.rdb"]
+        assert data_files(other) == ["x.rdb"]
         assert client("BGSAVE") == b"Background saving started"
         until(lambda: info(client, "rdb_bgsave_in_progress") == "0")
         assert info(client, "rdb_last_bgsave_status") == "ok"
@@ -153,7 +162,7 @@ def test_bgsave_forks_one_child_and_reports_its_progress(tmp_path: Path) -> None
         client.send("SHUTDOWN", "NOSAVE")
         assert node.finish() == 0
         assert "There is a child saving an .rdb. Killing it!" in node.log
-        assert os.listdir(tmp_path) == []
+        assert data_files(tmp_path) == []
 
 
 @pytest.mark.needs("pgrep")
@@ -165,11 +174,11 @@ def test_killed_child_is_noticed_and_later_saves_succeed(tmp_path: Path) -> None
         os.kill(child, signal.SIGKILL)
         node.wait_for("Background saving terminated by signal 9")
         assert info(client, "rdb_last_bgsave_status") == "err"
-        assert os.listdir(tmp_path) == []
+        assert data_files(tmp_path) == []
         client("CONFIG", "SET", "rdb-key-save-delay", 0)
         client("BGSAVE")
         until(lambda: info(client, "rdb_last_bgsave_status") == "ok")
-        assert os.listdir(tmp_path) == ["dump.rdb"]
+        assert data_files(tmp_path) == ["dump.rdb"]
 
 
 @pytest.mark.needs("pgrep")
@@ -185,7 +194,7 @@ def test_child_exits_when_the_server_is_killed(tmp_path: Path) -> None:
         node.process.kill()
         node.process.wait()
         until(lambda: not Path(f"/proc/{child}/cmdline").exists() or _is_gone(child))
-        until(lambda: os.listdir(tmp_path) == [])
+        until(lambda: data_files(tmp_path) == [])
 
 
 def _is_gone(process_id: int) -> bool:
@@ -210,7 +219,7 @@ def test_full_disk_keeps_the_previous_file(tmp_path: Path) -> None:
         assert client("SET", "a", "1").startswith(b"MISCONF ")
         assert client("GET", "small") == b"1"
         assert client("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
-        assert os.listdir(tmp_path) == ["dump.rdb"]
+        assert data_files(tmp_path) == ["dump.rdb"]
         node.wait_for("Write error while saving DB to the disk(write): File too large")
     with running(tmp_path) as node:
         assert node.client()("GET", "small") == b"1"

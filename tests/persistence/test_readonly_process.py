@@ -6,7 +6,6 @@ directory is bind-mounted onto itself and can be remounted read-only for any use
 
 from __future__ import annotations
 
-import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,7 +14,7 @@ from typing import Any
 import pytest
 
 from tests.support import ROOT, WireClient
-from tests.support.processes import info, real, running, until
+from tests.support.processes import data_files, info, real, running, until
 
 pytestmark = pytest.mark.needs("unshare", "nsenter", "mount")
 
@@ -72,7 +71,7 @@ def test_writes_are_refused_and_nothing_is_lost(mount: Mount) -> None:
             if start is running:
                 server.process.kill()
                 logs = server.process.communicate()[0].decode().split("\n")
-        assert os.listdir(mount.folder) == ["dump.rdb"]
+        assert data_files(mount.folder) == ["dump.rdb"]
     assert transcripts[1] == transcripts[0]
     for text in (
         "Failed opening the temp RDB file temp-",

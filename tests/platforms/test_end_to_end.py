@@ -105,7 +105,11 @@ def test_node_keeps_its_data_in_rdb_and_aof(tmp_path: Path) -> None:
         digest = server.call("DEBUG", "DIGEST")
     with new_server("--appendonly", "yes", folder=folder) as server:
         assert server.call("DEBUG", "DIGEST") == digest
-        assert sorted(os.listdir(folder)) == ["appendonlydir", "dump.rdb", "log"]
+        assert sorted(name for name in os.listdir(folder) if name[0] != ".") == [
+            "appendonlydir",
+            "dump.rdb",
+            "log",
+        ]
         assert len(os.listdir(folder / "appendonlydir")) == 3
 
         output("backup", "--port", server.port, tmp_path / "backups")

@@ -345,6 +345,17 @@ def test_complete_files_cause_no_wait_and_outweigh_a_replica(
     recover(group, digest)
 
 
+def test_an_old_snapshot_does_not_make_up_for_a_lost_aof() -> None:
+    group = Group()
+    primary, _ = group.pair(appendonly="yes")
+    digest = fill(primary, "old snapshot")
+    primary.kill()
+    for name in primary.disk.names("appendonlydir"):
+        primary.disk.remove(f"appendonlydir/{name}")
+    crash(primary)
+    recover(group, digest)
+
+
 def test_a_replica_behind_the_snapshot_is_not_copied() -> None:
     group, primary, (replica,) = group_of(1)
     primary("SET", "k", 1)

@@ -4,9 +4,7 @@
 
 Three clients each append numbers to their own list, in pipelines, while a fourth occasionally
 requests an AOF rewrite. At a random moment the server is killed and restarted. Each list must then
-hold consecutive numbers from 0, including at least those that the fsync policy guarantees: with
-``always`` all acknowledged writes, and with ``everysec`` those acknowledged more than two seconds
-before the kill.
+hold consecutive numbers from 0, including all acknowledged ones, under every fsync policy.
 """
 
 from __future__ import annotations
@@ -26,7 +24,6 @@ from tests.support import PyredisProcess, WireClient
 
 WRITERS = 3
 PIPELINE_MAX = 10
-LOST_MAX_S = 2.0
 RUN_MAX_S = 0.4
 
 
@@ -67,22 +64,20 @@ def start(folder: Path, policy: str) -> PyredisProcess:
 
 
 class Figures(NamedTuple):
-    """The numbers of writes that were acknowledged, lost, and guaranteed by the fsync policy."""
+    """The numbers of writes that were acknowledged and lost."""
 
     acknowledged: int
     lost: int  # acknowledged but lost
-    promised: int  # acknowledged and guaranteed by the policy
 
 
-def check(client: WireClient, writer: Writer, killed_s: float, policy: str) -> Figures:
-    """Check after a restart that a writer's list has all writes that the policy guarantees."""
+def check(client: WireClient, writer: Writer, killed_s: float) -> Figures:
+    """Check after a restart that a writer's list has all acknowledged writes."""
     found = [int(each) for each in client("LRANGE", writer.name, 0, -1)]
     assert found == list(range(len(found))), f"{writer.name} has gaps or doubles: {found[-20:]}"
     assert len(found) <= writer.sent, f"{writer.name} holds more than was sent"
-    promised = writer.acknowledged_before(killed_s if policy == "always" else killed_s - LOST_MAX_S)
-    assert len(found) >= promised, f"{writer.name}: {len(found)} left of {promised} promised"
-    all_of_them = writer.acknowledged_before(killed_s)
-    return Figures(all_of_them, max(0, all_of_them - len(found)), promised)
+    acknowledged = writer.acknowledged_before(killed_s)
+    assert len(found) >= acknowledged, f"{writer.name}: {len(found)} left of {acknowledged}"
+    return Figures(acknowledged, max(0, acknowledged - len(found)))
 
 
 def run(runs: int, policy: str, seed: int = 0) -> Figures:
@@ -90,7 +85,7 @@ def run(runs: int, policy: str, seed: int = 0) -> Figures:
     rng = random.Random(seed)
     folder = Path(tempfile.mkdtemp(prefix="pyredis-crash-"))
     found: list[Figures] = []
-    least_s = LOST_MAX_S if policy == "everysec" else 0.0  # nothing is guaranteed earlier
+    least_s = 1.0 if policy == "everysec" else 0.0  # until the first background fsync
     node = start(folder, policy)
     try:
         for number in range(runs):
@@ -109,7 +104,7 @@ def run(runs: int, policy: str, seed: int = 0) -> Figures:
             node = start(folder, policy)
             client = node.client()
             for writer in writers:
-                found.append(check(client, writer, killed_s, policy))
+                found.append(check(client, writer, killed_s))
                 client("DEL", writer.name)
             client.close()
     finally:
@@ -124,7 +119,7 @@ def main() -> int:
     parser.add_argument("--policy", default="always", choices=("always", "everysec", "no"))
     parser.add_argument("--seed", type=int, default=0)
     options = parser.parse_args()
-    acknowledged, lost, _ = run(options.runs, options.policy, options.seed)
+    acknowledged, lost = run(options.runs, options.policy, options.seed)
     print(
         f"{options.runs} kills with appendfsync {options.policy}: "
         f"{lost} of {acknowledged} acknowledged writes lost"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import subprocess
 from collections.abc import Iterator, Sequence
 from functools import cache
@@ -71,3 +72,8 @@ def children_of(node: PyredisProcess) -> list[int]:
         ["pgrep", "-P", str(node.process.pid)], capture_output=True, text=True, check=False
     )
     return [int(each) for each in found.stdout.split()]
+
+
+def data_files(folder: Path | str) -> list[str]:
+    """Return the sorted names in a server's folder, except those of its lock files."""
+    return sorted(name for name in os.listdir(folder) if not name.endswith(".lock"))

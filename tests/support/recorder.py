@@ -130,6 +130,8 @@ class Recording:
 
 def _walk(folder: os.PathLike[str], prefix: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
     for entry in os.scandir(folder):
+        if entry.name.startswith("."):
+            continue  # a lock file, which has no data
         yield prefix + entry.name, entry
         if entry.is_dir():
             yield from _walk(entry, f"{prefix}{entry.name}/")

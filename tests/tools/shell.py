@@ -204,4 +204,5 @@ class Shell:
         state = os.fstat(descriptor)
         for path in Path().rglob("*"):
             if os.path.samestat(path.lstat(), state):
-                self.event("sync", f"{path.as_posix()} with {state.st_size} bytes")
+                name = path.as_posix().replace(f".{os.getpid()}.", ".PID.")
+                self.event("sync", f"{name} with {state.st_size} bytes")

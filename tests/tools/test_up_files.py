@@ -133,11 +133,12 @@ def test_only_a_snapshot_with_other_data_is_set_aside(start: Start, tmp_path: Pa
     server.ask("SET", "saved", "1")
     assert server.end() == 0
     server = start(f"--keep={folder}")
-    assert b"saved" in (folder / "dump-1.rdb").read_bytes()
+    assert server.ask("GET", "saved") == b"1"
+    assert (folder / "appendonlydir-old").exists()
     create("a/dump.rdb")  # while the server runs
     assert server.end() == 0
     prepared("--keep a")
-    assert (folder / "dump-2.rdb").read_text() == "dump.rdb"
+    assert (folder / "dump-1.rdb").read_text() == "dump.rdb"
 
 
 @pytest.mark.slow

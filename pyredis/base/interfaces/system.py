@@ -178,6 +178,14 @@ class Disk(Protocol):
         """Return a file's size in bytes. Raises FileNotFoundError if it does not exist."""
         ...
 
+    def modified_s(self, name: str) -> float:
+        """Return the Unix time at which a file was last written, or 0 if no times are kept."""
+        ...
+
+    def copy_access(self, model: str, name: str) -> None:
+        """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
+        ...
+
     def create(self, name: str) -> Output:
         """Open a file for writing, creating it or truncating it to zero length."""
         ...
@@ -191,7 +199,7 @@ class Disk(Protocol):
         ...
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a file atomically, replacing any file named ``new``."""
+        """Rename a file atomically, replacing any file named ``new``, whose access it gets."""
         ...
 
     def remove(self, name: str) -> None:

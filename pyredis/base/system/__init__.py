@@ -6,6 +6,7 @@ unless its docstring names a condition. This package imports nothing else of pyr
 
 - ``files.py``: opening, renaming, syncing and locking files; joining paths
 - ``text.py``: finding and decoding the text files that users write
+- ``replacing.py``: writing a whole file, so that a failure leaves the old one
 - ``sockets.py``: socket options, Unix sockets, selectors and the event loop
 - ``private_socket.py``: connections between processes of one user
 - ``signals.py``: the ways in which this process can be asked to end

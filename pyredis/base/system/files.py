@@ -12,7 +12,8 @@ import os
 import sys
 import threading
 import time
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import BinaryIO, Final
 
 if sys.platform == "win32":
@@ -84,12 +85,6 @@ def remove(path: str) -> None:
         os.close(fd)
 
 
-def copy_mode(path: str, fd: int) -> None:
-    """Give an open file the permissions of ``path``. On Windows it inherits its directory's."""
-    if sys.platform != "win32":
-        os.fchmod(fd, os.stat(path).st_mode & 0o7777)
-
-
 def sync(fd: int) -> None:
     """Block until a file's data is on stable storage.
 
@@ -110,20 +105,23 @@ def sync(fd: int) -> None:
 
 
 def sync_directory(path: str) -> None:
-    """Make the creations, renames and deletions in a directory durable."""
-    if sys.platform == "win32":
-        try:
-            win32.flush_directory(path)
-        except OSError as error:
-            # Not every file system can flush a directory; ``rename`` writes through in any case.
-            if error.errno not in (errno.EACCES, *_NOT_SUPPORTED):
-                raise
-        return
-    fd = os.open(path, os.O_RDONLY)
+    """Make the creations, renames and deletions in a directory durable, where that is possible.
+
+    Some file systems, such as CIFS, cannot sync a directory, and one without read permission cannot
+    be opened for it. That is no failure: nothing more can be done for its files.
+    """
     try:
-        sync(fd)
-    finally:
-        os.close(fd)
+        if sys.platform == "win32":
+            win32.flush_directory(path)
+            return
+        fd = os.open(path, os.O_RDONLY)
+        try:
+            sync(fd)
+        finally:
+            os.close(fd)
+    except OSError as error:
+        if error.errno not in (errno.EACCES, errno.EBADF, *_NOT_SUPPORTED):
+            raise
 
 
 class FileLock:
@@ -134,15 +132,19 @@ class FileLock:
     The lock ends with the process.
     """
 
-    def __init__(self, path: str) -> None:
-        """Lock a file, creating it if necessary. Raises BlockingIOError if it is locked."""
+    def __init__(self, path: str, access: int = os.O_RDWR) -> None:
+        """Lock a file, creating it if necessary. Raises BlockingIOError if it is locked.
+
+        With the ``access`` O_RDONLY, the file may be another user's, and its disk can be remounted.
+        """
         self._path = path
+        self._spare: int | None = None
         if sys.platform == "win32":
             os.close(open_descriptor(path, os.O_RDWR | os.O_CREAT))
             self._fd = _open_locked(f"{path}.lock")
             return
         while True:
-            self._fd = _open_locked(path)
+            self._fd = _open_locked(path, access)
             with suppress(FileNotFoundError):
                 if os.path.samestat(os.fstat(self._fd), os.stat(path)):
                     return
@@ -163,13 +165,37 @@ class FileLock:
         finally:
             os.close(fd)
 
+    @contextmanager
+    def with_spare_descriptor(self) -> Iterator[None]:
+        """Keep a descriptor between the blocks, so that sockets cannot take the last one."""
+        self._free_spare()
+        try:
+            yield
+        finally:
+            with suppress(OSError):
+                self._spare = os.open(os.devnull, os.O_RDONLY)
+
+    def _free_spare(self) -> None:
+        if self._spare is not None:
+            os.close(self._spare)
+            self._spare = None
+
+    def write(self, content: bytes) -> None:
+        """Make ``content`` that of the locked file, without a sync. Raises OSError."""
+        with open(self._path, "r+b") as file:
+            if file.read() != content:
+                file.seek(0)
+                file.write(content)
+                file.truncate()
+
     def close(self) -> None:
         """Give up this process's share of the lock; a forked child has its own."""
+        self._free_spare()
         os.close(self._fd)
 
 
-def _open_locked(path: str) -> int:
-    fd = open_descriptor(path, os.O_RDWR | os.O_CREAT, 0o644)
+def _open_locked(path: str, access: int = os.O_RDWR) -> int:
+    fd = open_descriptor(path, access | os.O_CREAT, 0o644)
     try:
         if sys.platform == "win32":
             try:
@@ -180,7 +206,9 @@ def _open_locked(path: str) -> int:
             import fcntl
 
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BaseException:
+    except BaseException as error:
         os.close(fd)
+        if access == os.O_RDONLY and isinstance(error, OSError) and error.errno == errno.EBADF:
+            return _open_locked(path)  # NFS locks only files that are open for writing.
         raise
     return fd

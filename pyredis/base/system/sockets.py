@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import select
@@ -30,6 +31,7 @@ NEEDS_REUSE_ADDRESS: Final = sys.platform != "win32"
 """Whether a server needs ``SO_REUSEADDR`` to bind a port that has connections in TIME_WAIT. On
 Windows that is the default, and the option would let two servers share a port."""
 
+_KEEPALIVE_MAX_S: Final = 32767  # Linux refuses more
 _JOINED_BYTES: Final = 1 << 18
 _WAIT_MAX_S: Final = 0.1
 
@@ -76,18 +78,25 @@ def set_mark(sock: socket.socket, mark: int) -> None:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
 
 
-def keep_alive(sock: socket.socket, interval_s: int) -> None:
-    """Enable TCP keepalive: probe after ``interval_s`` idle, give up after about twice that."""
-    if not interval_s:
-        return
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (
-        ("TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE", interval_s),
-        ("TCP_KEEPINTVL", max(1, interval_s // 3)),
-        ("TCP_KEEPCNT", 3),
-    ):
+def tune(sock: socket.socket, keepalive_s: int) -> None:
+    """Make a TCP socket send at once, and probe its peer after ``keepalive_s`` idle, unless 0.
+
+    The probes give up after about twice that time. An option that the system refuses is left out:
+    macOS refuses all of them once the peer is gone, which the next read reports.
+    """
+    options = [(socket.IPPROTO_TCP, "TCP_NODELAY", 1)]
+    if idle_s := min(keepalive_s, _KEEPALIVE_MAX_S):
+        idle = "TCP_KEEPALIVE" if sys.platform == "darwin" else "TCP_KEEPIDLE"
+        options += [
+            (socket.SOL_SOCKET, "SO_KEEPALIVE", 1),
+            (socket.IPPROTO_TCP, idle, idle_s),
+            (socket.IPPROTO_TCP, "TCP_KEEPINTVL", max(1, idle_s // 3)),
+            (socket.IPPROTO_TCP, "TCP_KEEPCNT", 3),
+        ]
+    for level, name, value in options:
         if hasattr(socket, name):
-            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+            with contextlib.suppress(OSError):
+                sock.setsockopt(level, getattr(socket, name), value)
 
 
 def send_pieces(sock: socket.socket, pieces: Sequence[bytes | memoryview]) -> int:

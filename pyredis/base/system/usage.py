@@ -143,3 +143,12 @@ def raise_descriptor_limit(wanted: int) -> int:
             resource.setrlimit(resource.RLIMIT_NOFILE, (limit, max(limit, hard)))
             break
     return min(wanted, resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+
+
+def descriptors_above(fd: int) -> int:
+    """Return how many descriptors this process may have beyond the number ``fd``."""
+    if sys.platform != "win32":
+        soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if soft != resource.RLIM_INFINITY:
+            return soft - fd - 1
+    return sys.maxsize

@@ -4,14 +4,16 @@ Under ``appendfsync always`` the server exits. Under the other policies it keeps
 
 After a failed write, the file is truncated to the last complete command and the write is retried
 every second. Until it succeeds, write commands are refused and any further commands stay
-in the buffer, in order.
+in the buffer, in order. A server process disconnects the clients of the failed batch, since their
+replies would confirm writes that a crash loses (``on_writes_stuck``).
 
 A failed fsync is also retried, even if the policy has changed, and write commands are refused until
 it succeeds. However, the kernel may discard pages that it failed to write, so that the next fsync
 succeeds without them. An increase of ``failed_syncs`` therefore triggers an AOF rewrite
 (``rewriter.py``).
 
-The log messages match Redis'. Differs from Redis: a failed fsync triggers a rewrite.
+The log messages match Redis'. Differs from Redis: a failed fsync triggers a rewrite, and the
+replies of a failed batch are not sent.
 """
 
 from __future__ import annotations
@@ -37,6 +39,7 @@ class DiskErrors:
         """``on_change`` is called whenever ``message`` changes."""
         self._engine = engine
         self._on_change = on_change
+        self.on_writes_stuck: Callable[[], None] = lambda: None  # called at the first failed write
         self.write_error = ""  # why the last write failed; "" if it succeeded
         self.sync_error = ""  # why a background fsync failed; "" once an fsync has succeeded
         self.retry_ms = 0  # the monotonic time at which a failed write is repeated
@@ -91,6 +94,8 @@ class DiskErrors:
     def write_failed(self, reason: str) -> None:
         """Record a failed write, and set the time of the next attempt."""
         self.retry_ms = self._engine.monotonic_ms + RETRY_INTERVAL_MS
+        if not self.write_error:
+            self.on_writes_stuck()
         self._set_errors(reason, self.sync_error)
 
     def write_recovered(self) -> None:

@@ -8,16 +8,16 @@ crash of the host. ``appendfsync`` decides which acknowledged writes a crash can
 * ``always``: the file is fsynced before the replies are sent. If the write or the fsync fails,
   that guarantee cannot be met and the server exits.
 * ``everysec``: a background fsync runs once per second, and a crash of the host loses the writes
-  that no fsync has finished. A write could block during that fsync, so it is postponed for up to
-  two seconds. The replies are sent anyway, so even a crash of the process loses those writes.
-* ``no``: no write is postponed, and the operating system decides when to flush.
+  that no fsync has finished. On a slow disk, that fsync can delay a write, and so the replies.
+* ``no``: the operating system decides when to flush.
 
 ``progress.py`` records how far the file has been written and fsynced. Commands that could not be
 written stay in the buffer, where a crash loses them; ``errors.py`` describes what else follows from
 a disk error.
 
 Modeled on Redis' ``feedAppendOnlyFile`` and ``flushAppendOnlyFile``; the log messages match Redis'.
-Differs from Redis: data already written is fsynced even while further writes fail.
+Differs from Redis: data already written is fsynced even while further writes fail. During a
+background fsync, Redis postpones the write but not the replies, so a crash of its process loses it.
 """
 
 from __future__ import annotations
@@ -42,7 +42,6 @@ if TYPE_CHECKING:
 ALWAYS: Final = "always"
 EVERYSEC: Final = "everysec"
 SYNC_INTERVAL_MS: Final = 1000
-POSTPONE_MAX_MS: Final = 2000
 _NO_DB: Final = -1
 
 
@@ -70,7 +69,6 @@ class AofFeed:
         self._policy = engine.config.appendfsync
         self._syncing: tuple[int, int] | None = None  # (size, offset) of the background fsync
         self._last_sync_ms = 0
-        self._postponed_ms: int | None = None  # since when a write has waited for that fsync
         engine.config.subscribe(("appendfsync",), self._apply_policy)
 
     # Buffering
@@ -95,7 +93,7 @@ class AofFeed:
     def flush(self, *, force: bool = False) -> None:
         """Write the buffer and fsync according to appendfsync. Called before replies are sent.
 
-        With ``force``, write even during a background fsync or the retry delay after an error.
+        With ``force``, write even during the retry delay after an error.
         """
         file = self.file
         if file is None:
@@ -106,9 +104,6 @@ class AofFeed:
         if self.engine.config.aof_position_enabled:
             self.positions.append_if_due(self._buffer)
         if self._buffer:
-            may_block = self._syncing is not None and self._policy == EVERYSEC
-            if may_block and not force and self._postpone_write(monotonic_ms):
-                return
             awaits_retry = self._errors.write_error and monotonic_ms < self._errors.retry_ms
             if force or not awaits_retry:
                 is_written = self._write(file)
@@ -125,41 +120,31 @@ class AofFeed:
             # The whole file is on disk. The offset can still grow, as by a PING to the replicas.
             progress.synced_offset = progress.written_offset
 
-    def _postpone_write(self, monotonic_ms: int) -> bool:
-        """Return whether a write should wait for the background fsync, as it may for 2 seconds."""
-        if self._postponed_ms is None:
-            self._postponed_ms = monotonic_ms
-        if monotonic_ms - self._postponed_ms < POSTPONE_MAX_MS:
-            return True
-        self.stats.delayed_syncs += 1
-        self.engine.log(
-            "notice",
-            "Asynchronous AOF fsync is taking too long. The next write to the file goes "
-            "ahead anyway, and may block until the disk catches up.",
-        )
-        return False
-
     def _write(self, file: Output) -> bool:
         """Write the whole buffer to the file. Return False if the write failed."""
         engine = self.engine
         buffer = self._buffer
-        data = buffer[0] if len(buffer) == 1 else b"".join(buffer)
+        if len(buffer) > 1:
+            try:
+                buffer[:] = [b"".join(buffer)]
+            except MemoryError:
+                pass  # The pieces are then written one by one, which needs no copy.
         if engine.switches.aof_flush_pause_us:
             engine.host.sleep(engine.switches.aof_flush_pause_us / 1e6)
-        self._postponed_ms = None
         start_ns = engine.clock_ns()
-        try:
-            file.write(data)
-        except OSError as error:
-            self._write_failed(file, data, error)
-            return False
+        while buffer:
+            try:
+                file.write(buffer[0])
+            except OSError as error:
+                self._write_failed(file, buffer[0], error)
+                return False
+            size = len(buffer.pop(0))
+            self.progress.written_size += size
+            self.stats.written_bytes += size
         spent_ns = engine.clock_ns() - start_ns
         self.stats.spent_ns += spent_ns
         if spent_ns > engine.slow_ns:
             self.stats.record_slow_write(spent_ns, during_sync=self._syncing is not None)
-        buffer.clear()
-        self.progress.written_size += len(data)
-        self.stats.written_bytes += len(data)
         if self._errors.write_error:
             self._errors.write_recovered()
         return True
@@ -175,7 +160,7 @@ class AofFeed:
             self._errors.exit_without_replies()
             return
         # If a partial write could not be undone, the retry continues after it.
-        self._buffer[:] = [data[written:]]
+        self._buffer[0] = data[written:]
         self.progress.written_size += written
         self.stats.written_bytes += written
         self._errors.write_failed(reason)
@@ -291,7 +276,6 @@ class AofFeed:
         file, self.file = self.file, None
         self._buffer.clear()
         self._db = _NO_DB
-        self._postponed_ms = None
         self._syncing = None
         self.progress.written_size = self.progress.synced_size = 0
         self._errors.clear()

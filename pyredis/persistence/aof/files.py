@@ -14,6 +14,7 @@ becomes the first base file.
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 from pyredis.persistence.aof import manifest
@@ -81,6 +82,9 @@ class AofFiles:
         """
         folder = self.folder
         assert folder is not None
+        if parts := self.manifest.parts:
+            for part in set(changed.parts) - set(parts):  # It takes the place of the older files.
+                folder.copy_access(parts[-1].name, part.name)
         try:
             changed.store(folder, self.filename)
         except ManifestSyncError:
@@ -93,7 +97,48 @@ class AofFiles:
         suffix = "rdb" if self._engine.config.aof_use_rdb_preamble else "aof"
         return before.with_base(self.filename, suffix)
 
+    def set_aside(self) -> Manifest:
+        """Give the AOF a second manifest, and return an empty one that reuses none of its names.
+
+        Once that is stored, nothing deletes the old files. Raises ManifestError.
+        """
+        folder, old = self.folder, self.manifest
+        assert folder is not None
+        name = f"{self.filename}.{old.base_seq}.replaced"
+        old.store(folder, name)
+        self._engine.log(
+            "warning",
+            f"The older AOF stays in {folder.folder}. If you do not need it, delete "
+            f"{name}{manifest.SUFFIX} and the files that it lists.",
+        )
+        return Manifest(base_seq=old.base_seq, increment_seq=old.increment_seq)
+
     # Files
+
+    def sizes(self) -> dict[str, int]:
+        """Return the size of each file of the AOF, by its path in ``dir``; 0 if it is missing."""
+        disk = self.disk
+        assert disk is not None
+        folder_name = self._engine.config.appenddirname
+        paths = [f"{folder_name}/{part.name}" for part in self.manifest.parts]
+        if not paths and disk.exists(self.filename):
+            paths = [self.filename]  # a single-file AOF
+        return {path: disk.size(path) if disk.exists(path) else 0 for path in paths}
+
+    def check_unlisted(self) -> None:
+        """Raise AofError if commands have lost their manifest. A new AOF would overwrite them."""
+        folder = self.folder
+        assert folder is not None
+        if not self.manifest.empty:
+            return
+        # The first base may be left from a crash before the first manifest, and is only a copy.
+        pattern = re.escape(self.filename) + r"\.(\d+\.incr\.aof|(?!1\.)\d+\.base\.(rdb|aof))"
+        for name in folder.names():
+            if re.fullmatch(pattern, name) and folder.size(name):
+                raise AofError(
+                    f"{folder.folder} has {name}, but no {self.filename}{manifest.SUFFIX}. Put "
+                    "the manifest back, or move that folder away to start without its data."
+                )
 
     def rename(self, temporary: str, name: str, kind: str) -> None:
         """Give a temporary file its final name. ``kind`` is "base" or "incr". Raises AofError."""

@@ -17,7 +17,8 @@ Damaged files are handled as follows:
 
 Differs from Redis: a file other than the last is never truncated, not even before aborting. Empty
 files are ignored when deciding which file is last, because a rewrite that failed to start can leave
-one behind.
+one behind. With ``startup-guard``, what is cut off is kept in a file: one damaged digit of a length
+makes all later commands look like an incomplete one.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ from pyredis.persistence.loading import (
     progress_line,
 )
 from pyredis.persistence.rdb.format import SIGNATURES
+from pyredis.persistence.store import StoreError, free_name, store
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Input
@@ -163,10 +165,27 @@ class AofLoading:
 
     def truncate(self, name: str, size: int) -> None:
         """Truncate the AOF file ``name`` to ``size`` bytes and fsync it. Raises OSError."""
+        if self._engine.config.startup_guard:
+            self._keep_tail(name, size)
         with contextlib.closing(self._disk.append(name)) as output:
             output.truncate(size)
             output.sync()
         self.sizes[name] = size
+
+    def _keep_tail(self, name: str, start: int) -> None:
+        """Copy the end of a file to a new one, durably. Raises OSError or AofError."""
+        disk = self._disk
+        copy = free_name(disk, f"{name}.removed")
+        with contextlib.closing(disk.open(name)) as file:
+            while start and (skipped := file.read(min(start, _CHUNK_BYTES))):
+                start -= len(skipped)
+            try:
+                store(disk, copy, f"temp-{copy}", iter(lambda: file.read(_CHUNK_BYTES), b""))
+            except StoreError as error:
+                raise AofError(
+                    f"The damaged end of {name} stays, since it cannot be copied to {copy}: {error}"
+                ) from error
+        self._engine.log("warning", f"The removed bytes are in {disk.folder}/{copy}")
 
 
 class _FileReplay:

@@ -24,9 +24,10 @@ from typing import TYPE_CHECKING, Final, Literal
 from pyredis.config.config import ConfigError
 from pyredis.engine.gates import GateOrder, flags_of
 from pyredis.engine.hooks import BeforeReplyOrder
+from pyredis.persistence import newest
 from pyredis.persistence.aof.base import write_base
 from pyredis.persistence.aof.errors import DiskErrors
-from pyredis.persistence.aof.feed import ALWAYS, AofFeed
+from pyredis.persistence.aof.feed import AofFeed
 from pyredis.persistence.aof.files import AofFiles
 from pyredis.persistence.aof.loading import AofError, AofLoading
 from pyredis.persistence.aof.manifest import Manifest, ManifestError
@@ -66,6 +67,9 @@ class AofManager:
         self._on_position_loaded: Callable[[int], None] = lambda offset: None
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
         self._other_bytes = 0  # current_bytes minus feed.stats.written_bytes
+        self.began_with_snapshot = False  # at startup, since the AOF was missing or older
+        self._superseded: dict[str, int] = {}  # the sizes of an AOF that our data has outgrown
+        saver.aof_mark = self._snapshot_mark
         engine.config.subscribe(("appendonly",), self._switch)
         engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
         engine.config.subscribe(("dir",), self._move)
@@ -95,7 +99,7 @@ class AofManager:
     def reset_stats(self) -> None:
         """Reset the AOF statistics (CONFIG RESETSTAT)."""
         self.rewriter.count = self.rewriter.failures = 0
-        self.feed.stats.delayed_syncs = self.feed.stats.spent_ns = 0
+        self.feed.stats.spent_ns = 0
 
     @property
     def on(self) -> bool:
@@ -131,6 +135,26 @@ class AofManager:
         """The replication offset up to which the AOF is fsynced, or None unless the AOF is on."""
         return self.feed.progress.synced_offset if self.on else None
 
+    # Its relation to the snapshot (see ``newest.py``)
+
+    def supersede(self) -> None:
+        """Record that the dataset is at least as new as the AOF on disk, which gets no writes."""
+        with contextlib.suppress(OSError):  # Snapshots then count as older.
+            self._superseded = self.files.sizes()
+
+    def _snapshot_mark(self) -> dict[str, object]:
+        """Return the AUX field for a snapshot that is taken now; none without an AOF."""
+        config, disk = self.engine.config, self.files.disk
+        names = config.appenddirname, config.appendfilename
+        if not config.startup_guard or disk is None or not any(map(disk.exists, names)):
+            return {}
+        sizes = {} if self.on else self._superseded
+        if self.on:
+            with contextlib.suppress(OSError):
+                sizes = self.files.sizes()
+                sizes[next(reversed(sizes))] += self.feed.buffered_bytes
+        return {newest.MARK_FIELD: newest.mark(sizes, is_on=self.on)}
+
     # Start
 
     def prepare(self) -> None:
@@ -156,10 +180,11 @@ class AofManager:
         self.base_bytes = loading.sizes[base.name] if base is not None else 0
         self._resize(sum(loading.sizes.values()))
 
-    def open(self) -> None:
+    def open(self, *, anew: bool = False) -> None:
         """Open the AOF for appending after the startup load.
 
-        Create a base and an incremental file if they are needed. Raises AofError.
+        Create a base and an incremental file if they are needed, or with ``anew``, which means that
+        the data has come from the snapshot. Raises AofError.
         """
         files = self.files
         folder = self.files.folder
@@ -167,16 +192,20 @@ class AofManager:
         if folder is None:
             return
         files.make(folder)
+        self.began_with_snapshot = anew
         found = files.manifest
-        is_new = not found.increments
         try:
+            if anew and not found.empty:
+                found = files.set_aside()
+            is_new = not found.increments
             if found.empty:
-                self._warn_of_rdb()
                 found = files.with_base(found)
                 assert found.base is not None
                 temporary = f"temp-rewriteaof-{self.engine.host.process_id}.aof"
                 write_base(self.saver, folder, temporary, lambda keys: None)
                 folder.rename(temporary, found.base.name)
+                self.base_bytes = folder.size(found.base.name) if anew else 0
+                self._resize(self.base_bytes)
                 log("notice", f"Creating AOF base file {found.base.name} on server start")
             if is_new:
                 found = found.with_increment(files.filename)
@@ -193,21 +222,6 @@ class AofManager:
         log("notice", f"{'Creating' if is_new else 'Opening'} AOF incr file {name} on server start")
         files.delete_history()
         self._set_state(ON)
-
-    def _warn_of_rdb(self) -> None:
-        """Warn if an RDB file is being ignored because appendonly is set and there is no AOF.
-
-        Redis also starts empty in this case, but that is rarely what the operator intended.
-        """
-        name = self.engine.config.dbfilename
-        disk = self.files.disk
-        if disk is not None and disk.exists(name):
-            self.engine.log(
-                "warning",
-                f"Warning: appendonly is on and there is no append-only file, so {name} is not "
-                "loaded. To keep its data, start with appendonly no, then run CONFIG SET "
-                "appendonly yes.",
-            )
 
     # On and off
 
@@ -270,6 +284,7 @@ class AofManager:
         if self.on:
             self.feed.finish()
             self.feed.drop()
+            self.supersede()
         else:
             self.drop_temporary_incr()
         self._set_state(OFF)
@@ -300,6 +315,7 @@ class AofManager:
                 self.stop()
             finally:
                 self.files.disk = disk
+        self._superseded = {}  # An AOF in the new directory has other data.
         try:
             self.files.read()
         except AofError as error:
@@ -340,6 +356,8 @@ class AofManager:
             with contextlib.suppress(OSError):  # the size only affects automatic rewrites
                 self._resize(folder.size(base) + self.feed.progress.written_size)
                 self.base_bytes = self.current_bytes
+        if self.off:
+            self.supersede()
         if self.waiting:
             self._set_state(ON)
 
@@ -365,12 +383,11 @@ class AofManager:
                 self.engine.unblocker.retry_after_fsync()
 
     def flush(self) -> None:
-        """Flush the AOF buffer. Under appendfsync always, an exception also stops the server."""
+        """Flush the AOF buffer. An exception stops the server, since replies would be sent next."""
         try:
             self.feed.flush()
         except Exception:
-            if self.engine.config.appendfsync == ALWAYS:
-                self.errors.exit_without_replies()
+            self.errors.exit_without_replies()
             raise
 
     def prepare_exit(self, *, force: bool) -> None:

@@ -16,7 +16,6 @@ class WriteStats:
         self._engine = engine
         self._child = child
         self.written_bytes = 0  # total since the process started
-        self.delayed_syncs = 0  # how often a write gave up waiting for a background fsync
         self.spent_ns = 0  # time the event loop spent in write and fsync calls
 
     def record_slow_write(self, spent_ns: int, *, during_sync: bool) -> None:

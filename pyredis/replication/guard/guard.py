@@ -124,7 +124,7 @@ class StartupGuard:
 
     def _may_lack_data(self) -> bool:
         before, aof = self._before, self._aof
-        if self._config.appendonly:
+        if self._config.appendonly and not aof.began_with_snapshot:
             # A lost AOF is created again, without keys. But an old one may have none either.
             has_writes = bool(before.replid) and aof.current_bytes > aof.base_bytes
             return self._started_empty and not has_writes and aof.files.manifest.base_seq <= 1

@@ -288,6 +288,13 @@ class SimDisk:
         """Return the size of a file in bytes. Raises OSError if it does not exist."""
         return len(self._find(name).data)
 
+    def modified_s(self, name: str) -> float:
+        """Return 0: simulated files have no times."""
+        return 0
+
+    def copy_access(self, model: str, name: str) -> None:
+        """Do nothing: simulated files have no owners."""
+
     def create(self, name: str) -> SimOutput:
         """Open a file for writing, creating or truncating it. Raises OSError or PowerCut."""
         self._check_folder(name)
@@ -412,6 +419,13 @@ class SimFolder:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return self._disk.size(self._path(name))
+
+    def modified_s(self, name: str) -> float:
+        """Return 0: simulated files have no times."""
+        return 0
+
+    def copy_access(self, model: str, name: str) -> None:
+        """Do nothing: simulated files have no owners."""
 
     def create(self, name: str) -> SimOutput:
         """Open a file for writing, creating or truncating it."""

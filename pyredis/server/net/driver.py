@@ -45,7 +45,7 @@ from pyredis.base.interfaces.machine import (
     Received,
     Send,
 )
-from pyredis.base.system.sockets import error_text, keep_alive
+from pyredis.base.system.sockets import error_text, tune
 from pyredis.server.net.connection import (
     close_notify,
     end_input,
@@ -219,6 +219,11 @@ class Driver:
                 link.hold()
             else:
                 link.resume()
+
+    @property
+    def link_count(self) -> int:
+        """The number of links, whether or not they are connected."""
+        return len(self._links)
 
     def sockets(self) -> list[int]:
         """Return the descriptors of all listeners and links, for a forked child to close."""
@@ -409,8 +414,7 @@ class Link:
             return
         self._is_connected = True
         self._driver.want_write(self, wanted=False)
-        self._sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        keep_alive(self._sock, self._driver.config.tcp_keepalive)
+        tune(self._sock, self._driver.config.tcp_keepalive)
         self._start_protocol()
 
     def _start_protocol(self) -> None:

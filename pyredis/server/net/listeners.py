@@ -43,9 +43,9 @@ class Listener:
 def _bind(host: str, port: int, backlog: int, mark: int) -> socket.socket:
     wildcard = {"*": "0.0.0.0", "::*": "::"}
     host = wildcard.get(host, host)
-    family, kind, proto, _, address = socket.getaddrinfo(
-        host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-    )[0]
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
+    # As in Redis, a name that has both kinds of address, such as localhost, stands for IPv4.
+    family, kind, proto, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
     sock = socket.socket(family, kind, proto)
     try:
         sockets.allow_rebind(sock)

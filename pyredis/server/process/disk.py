@@ -15,6 +15,7 @@ import os
 import threading
 
 from pyredis.base.system import files
+from pyredis.base.system.replacing import PRIVATE, copy_access
 
 
 class FileOutput:
@@ -22,7 +23,7 @@ class FileOutput:
 
     def __init__(self, name: str, *, append: bool = False) -> None:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
-        self._fd = files.open_descriptor(name, flags if append else flags | os.O_TRUNC, 0o666)
+        self._fd = files.open_descriptor(name, flags if append else flags | os.O_TRUNC, PRIVATE)
         self.size = os.fstat(self._fd).st_size
         self.syncing = False
         self.sync_error: OSError | None = None
@@ -150,6 +151,16 @@ class Directory:
         """Return the size of a file in bytes."""
         return os.stat(self._path(name)).st_size
 
+    def modified_s(self, name: str) -> float:
+        """Return the Unix time at which a file was last written."""
+        return os.stat(self._path(name)).st_mtime
+
+    def copy_access(self, model: str, name: str) -> None:
+        """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
+        if self.exists(model):
+            with contextlib.suppress(OSError), files.open_for_reading(self._path(name)) as file:
+                copy_access(self._path(model), file.fileno())
+
     def create(self, name: str) -> FileOutput:
         """Open a file for writing, creating or truncating it."""
         return FileOutput(self._path(name))
@@ -163,7 +174,8 @@ class Directory:
         return FileInput(self._path(name))
 
     def rename(self, old: str, new: str) -> None:
-        """Rename a file, atomically replacing any file named ``new``."""
+        """Rename a file, atomically replacing any file named ``new``, whose access it gets."""
+        self.copy_access(new, old)
         files.rename(self._path(old), self._path(new))
 
     def remove(self, name: str) -> None:

@@ -31,6 +31,8 @@ _SUPERVISORS: dict[Supervision, str] = {"upstart": "UPSTART_JOB", "systemd": "NO
 
 _RESERVED_FDS = 32
 """Descriptors kept for files, listeners and the loop itself."""
+_LINK_FDS = 2048
+"""Further descriptors to ask for, with which a cluster node reaches a thousand others."""
 
 
 class PidFile:
@@ -58,7 +60,8 @@ class PidFile:
 
 def max_clients_allowed(wanted: int) -> int:
     """Raise the open files limit for ``wanted`` clients if possible; return how many fit."""
-    return max(1, usage.raise_descriptor_limit(wanted + _RESERVED_FDS) - _RESERVED_FDS)
+    allowed = usage.raise_descriptor_limit(wanted + _RESERVED_FDS + _LINK_FDS)
+    return max(1, min(wanted, allowed - _RESERVED_FDS))
 
 
 def raise_open_files_limit(config: Config, log: Log) -> None:

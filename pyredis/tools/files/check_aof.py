@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import functools
 import os
-import shutil
 import sys
 import time
 from collections.abc import Iterator
@@ -25,6 +24,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, BinaryIO, NamedTuple
 
 from pyredis.base.system import files
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.commands.table import command_table
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError, decode
 from pyredis.persistence.rdb.format import HEADER_BYTES, SIGNATURES, Aux, Key, RdbError
@@ -301,10 +301,7 @@ def _truncate(path: str, size: int, *, keep: bool) -> str:
             if keep and size < os.fstat(file.fileno()).st_size:
                 file.seek(size)
                 removed = free_path(f"{path}.removed")
-                with open(removed, "xb") as copy:
-                    shutil.copyfileobj(file, copy)
-                    copy.flush()
-                    files.sync(copy.fileno())
+                replace_file(removed, chunks(file), mode=PRIVATE)
                 line = f"\nThe removed bytes are in {removed}"
             file.truncate(size)
             files.sync(file.fileno())

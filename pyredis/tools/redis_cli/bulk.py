@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable, Iterator
 from typing import BinaryIO, Final
 
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.base.system.text import as_bytes, open_text
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.client.replies import Failure, Reply
@@ -30,14 +31,11 @@ def scan(client: Client, pattern: bytes, count: int, show: Callable[[Reply], byt
 
 def save_snapshot(client: Client, path: str) -> None:
     """Write a snapshot to a path, or for "-" to stdout. Raises ClientError or ToolError."""
-    # It is fetched first, so that a failed transfer does not destroy an older file.
-    parts = list(client.dump())
     if path == "-":
-        sys.stdout.buffer.writelines(parts)
+        sys.stdout.buffer.writelines(client.dump())
         return
     try:
-        with open(path, "wb") as file:
-            file.writelines(parts)
+        replace_file(path, client.dump(), mode=PRIVATE)
     except OSError as error:
         raise ToolError(cause(error, path)) from error
 

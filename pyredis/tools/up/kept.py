@@ -11,16 +11,19 @@ import contextlib
 import itertools
 import re
 import shlex
-import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final
 
-from pyredis.base.system.files import FileLock, sync
+from pyredis.base.system.files import FileLock
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.config import Config
 from pyredis.local import NodeSpec
-from pyredis.tools.console import ToolError, reason
+from pyredis.persistence.aof.manifest import ManifestError, decode
+from pyredis.persistence.newest import Age, snapshot_age
+from pyredis.server.process.disk import Directory
+from pyredis.tools.console import ToolError, chunks, free_path, reason
 from pyredis.tools.up.directives import Directive, read_file
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.options import Description
@@ -88,7 +91,7 @@ def resume(folder: Path, group: Description, layout: Layout) -> Layout:
     try:
         if group.kind and not shape_in(folder):
             folder.chmod(0o700)  # The nodes' files may have passwords.
-            (folder / _SHAPE_FILE).write_text(f"{group.shape}\n", "utf-8")
+            replace_file(folder / _SHAPE_FILE, [f"{group.shape}\n".encode()])
         nodes = [_resume_node(folder, group, node) for node in layout.nodes]
         if layout.kind == "cluster" and layout.site:
             for node in nodes:
@@ -122,8 +125,8 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
 def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
     """Make sure that a server will load the data in its directory. Raises ToolError or OSError.
 
-    A server reads either its append-only file (AOF) or its snapshot. If it lacks that one, it
-    starts empty, whatever else the directory has.
+    The server may be Redis, which reads either its append-only file (AOF) or its snapshot. If it
+    lacks that one, it starts empty, whatever else the directory has.
     """
 
     def setting(name: str) -> str:
@@ -134,14 +137,21 @@ def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
     manifest = folder / setting("appenddirname") / f"{single_aof.name}.manifest"
     if manifest.exists() or single_aof.exists():
         aof = manifest.parent if manifest.exists() else single_aof
+        age = _snapshot_age(snapshot, manifest)
         if not has_aof:
-            raise ToolError(
-                f"With appendonly no, the server would ignore the data in {aof}. "
-                "Add --appendonly yes. To change to snapshots, then send SAVE, stop, "
-                f"and move {aof.name} out of {folder}"
-            )
-        if snapshot.exists() and not _is_redundant(snapshot):
-            _set_aside(snapshot, aof)
+            if age not in (Age.SAME, Age.NEWER):
+                raise ToolError(
+                    f"With appendonly no, the server would ignore the data in {aof}. "
+                    "Add --appendonly yes. To change to snapshots, then send SAVE, and stop"
+                )
+        elif snapshot.exists() and not _is_redundant(snapshot):
+            if age is Age.NEWER:
+                older = free_path(f"{aof}-old")
+                aof.rename(older)
+                _note(f"{snapshot} is newer than the append-only file, which is now {older}.")
+                _begin_aof(snapshot, single_aof, aof)
+            else:
+                _set_aside(snapshot, aof)
     elif other := next(folder.glob("*/*.incr.aof"), None):
         name, *_ = other.name.rsplit(".", 3)
         raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
@@ -150,9 +160,25 @@ def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
             if not other.match("temp-*"):  # A crash leaves such an incomplete file.
                 raise _unread(other, "--dbfilename", other.name)
     elif has_aof:
-        _copy(snapshot, single_aof)  # An AOF may begin with a snapshot.
-        mark_redundant(snapshot)
-        _note(f"{snapshot} is copied to {manifest.parent.name}, which gets all further writes.")
+        _begin_aof(snapshot, single_aof, manifest.parent)
+
+
+def _snapshot_age(snapshot: Path, manifest: Path) -> Age:
+    """Compare a snapshot with the AOF of a manifest. If that is damaged, the server reports it."""
+    try:
+        paths = [manifest.with_name(part.name) for part in decode(manifest.read_bytes()).parts]
+        sizes = {f"{path.parent.name}/{path.name}": path.stat().st_size for path in paths}
+    except (OSError, ManifestError):
+        return Age.OLDER
+    return snapshot_age(Directory(str(snapshot.parent)), snapshot.name, sizes)
+
+
+def _begin_aof(snapshot: Path, single_aof: Path, aof: Path) -> None:
+    """Copy a snapshot to a single-file AOF, which may begin with one."""
+    with snapshot.open("rb") as original:
+        replace_file(single_aof, chunks(original), mode=PRIVATE)
+    mark_redundant(snapshot)
+    _note(f"{snapshot} is copied to {aof.name}, which gets all further writes.")
 
 
 def advice_on_damage(folder: Path) -> str:
@@ -198,16 +224,6 @@ def _unread(path: Path, *options: str) -> ToolError:
     )
 
 
-def _copy(source: Path, target: Path) -> None:
-    """Copy a file, so that a crash leaves all of the copy or nothing."""
-    temporary = target.with_name(f"temp-{target.name}")
-    with source.open("rb") as original, temporary.open("wb") as copy:
-        shutil.copyfileobj(original, copy)
-        copy.flush()
-        sync(copy.fileno())
-    temporary.replace(target)
-
-
 def _note(text: str) -> None:
     print(f"pyredis up: {text}", file=sys.stderr)
 
@@ -223,12 +239,7 @@ def _update_bus_addresses(path: Path, nodes: Sequence[NodeSpec]) -> None:
     for node in nodes:
         new = re.sub(rf"(?m)^{node.run_id} [\d.]+:", f"{node.run_id} {node.host}:", new)
     if new != old:
-        temporary = path.with_suffix(".tmp")
-        with temporary.open("w", encoding="utf-8", newline="") as file:
-            file.write(new)
-            file.flush()
-            sync(file.fileno())
-        temporary.replace(path)
+        replace_file(path, [new.encode()])
 
 
 # The results of failovers, which a group with Sentinels records in its configuration files

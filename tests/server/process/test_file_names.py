@@ -91,7 +91,7 @@ def test_data_are_found_after_a_restart_in_another_locale(
         assert client("SET", "a", 1) == client("SAVE") == b"OK"
         assert client("ACL", "SETUSER", "ann") == client("ACL", "SAVE") == b"OK"
         assert client("CONFIG", "REWRITE") == b"OK"
-        made = {each for each in os.listdir(folder) if b"temp" not in each}
+        made = {each for each in os.listdir(folder) if b"temp" not in each and b".lock" not in each}
         names = "conf included.conf dbfilename appenddirname aclfile logfile pidfile unixsocket"
         assert made == {odd(name) for name in names.split()}
     with started(path, port, second) as client:

@@ -150,7 +150,7 @@ def test_programs_report_their_status_or_their_signal() -> None:
 
 @pytest.mark.parametrize(
     ("soft", "hard", "raised", "clients"),
-    [(132, 999, 132, 100), (131, 999, 132, 100), (64, 131, 131, 99), (8, 9, 9, 1)],
+    [(64, 9999, 2180, 100), (131, 132, 132, 100), (64, 131, 131, 99), (8, 9, 9, 1)],
 )
 def test_maxclients_leaves_32_descriptors_below_the_limit(
     monkeypatch: pytest.MonkeyPatch, soft: int, hard: int, raised: int, clients: int

@@ -1,0 +1,17 @@
+"""Errors that are no bugs: the system has refused memory, a thread, a descriptor or disk space."""
+
+from __future__ import annotations
+
+import os
+
+
+def system_failure(error: BaseException) -> str:
+    """Return one line about an error that the operating system has caused; "" for any other."""
+    if isinstance(error, MemoryError):
+        return "out of memory"
+    if isinstance(error, RuntimeError) and str(error) == "can't start new thread":
+        return "cannot start a thread; the limit on processes or memory is reached"
+    if isinstance(error, OSError) and error.strerror:
+        has_path = isinstance(error.filename, str | bytes | os.PathLike)
+        return f"{os.fsdecode(error.filename)}: {error.strerror}" if has_path else error.strerror
+    return ""

@@ -1,0 +1,118 @@
+"""Locks that keep a second server from writing the RDB file or the AOF of the first.
+
+Each has a lock file in ``dir``, such as ``.dump.rdb.lock``. A server locks what its configuration
+makes it write, and the rest when a command such as SAVE needs it. So servers can share a folder if
+they have other file names, or no persistence. A lock ends with its process; the file may stay.
+
+Differs from Redis, which has no such locks. ``startup-guard no`` ignores those of other servers.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+from typing import TYPE_CHECKING
+
+from pyredis.base.system.files import FileLock
+from pyredis.config.config import ConfigError, encode
+from pyredis.persistence.claims import Claims
+
+if TYPE_CHECKING:
+    from pyredis.config.config import Config
+
+
+class DataLocks(Claims):
+    """The locks of one server process."""
+
+    def __init__(self, config: Config) -> None:
+        """Follow CONFIG SET. Create this before the components that act on the same directives."""
+        self._config = config
+        self._held: dict[str, FileLock] = {}  # by the path of the lock file
+        config.subscribe(("dir", "dbfilename", "save", "appendonly"), self.follow)
+
+    @property
+    def _snapshot_lock(self) -> str:
+        return os.path.join(self._config.dir, f".{self._config.dbfilename}.lock")
+
+    @property
+    def _aof_lock(self) -> str:
+        config = self._config
+        return os.path.join(config.dir, f".{config.appenddirname}.{config.appendfilename}.lock")
+
+    def follow(self) -> None:
+        """Lock what the configuration needs, and release former names. Raises ConfigError."""
+        config = self._config
+        refusal = self.take_snapshot() if config.save else ""
+        if config.appendonly:
+            refusal = refusal or self.take_aof()
+        if refusal:
+            raise ConfigError(refusal)
+        for path in self._held.keys() - {self._snapshot_lock, self._aof_lock}:
+            self._held.pop(path).close()
+
+    def finish(self) -> None:
+        """Give up all locks at the exit. Only the AOF's file stays, for ``is_aof_foreign``."""
+        if self._snapshot_lock in self._held:
+            with contextlib.suppress(OSError):
+                os.unlink(self._snapshot_lock)
+        self.release()
+
+    def release(self) -> None:
+        """Close all locks, as a forked child must, since it could outlive the server."""
+        while self._held:
+            self._held.popitem()[1].close()
+
+    def take_snapshot(self) -> str:
+        """Lock the RDB file. Return why this server must not write it, or ""."""
+        if self._take(self._snapshot_lock):
+            return ""
+        return self._refusal(self._config.dbfilename, "dbfilename")
+
+    def take_aof(self) -> str:
+        """Lock the AOF. Return why this server must not write it, or ""."""
+        if not self._take(self._aof_lock):
+            return self._refusal(self._config.appenddirname, "appenddirname")
+        if lock := self._held.get(self._aof_lock):
+            with contextlib.suppress(OSError):  # ``is_aof_foreign`` can do without
+                lock.write(encode(self._config.dbfilename))
+        return ""
+
+    def is_snapshot_foreign(self) -> bool:
+        """Return whether another running server has locked the RDB file."""
+        return self._is_locked(self._snapshot_lock)
+
+    def is_aof_foreign(self) -> bool:
+        """Return whether the AOF belongs with another RDB file, or with a running server.
+
+        The lock file has the ``dbfilename`` of the AOF's last writer. If that is ours, only a
+        server that saves nothing may ignore the AOF, whose owner writes the same snapshot.
+        """
+        with contextlib.suppress(OSError), open(self._aof_lock, "rb") as file:
+            if file.read() not in (b"", encode(self._config.dbfilename)):
+                return True
+        return not self._config.save and self._is_locked(self._aof_lock)
+
+    def _take(self, path: str) -> bool:
+        """Lock a file if possible. Return False if another server's lock stands in the way."""
+        if path not in self._held:
+            try:
+                self._held[path] = FileLock(path, os.O_RDONLY)
+            except BlockingIOError:
+                return not self._config.startup_guard
+            except OSError:
+                pass  # The folder is read-only or has no locks. A save reports its own errors.
+        return True
+
+    def _is_locked(self, path: str) -> bool:
+        if path in self._held or not os.path.exists(path):
+            return False
+        is_free = self._take(path)
+        if lock := self._held.pop(path, None):
+            lock.close()
+        return not is_free
+
+    def _refusal(self, name: str, directive: str) -> str:
+        return (
+            f"Another server uses {name} in {self._config.dir}. Give each server its own dir or "
+            f'{directive}, or turn persistence off (save "" and appendonly no).'
+        )

@@ -1,0 +1,163 @@
+"""A start loads the newer of the snapshot and the AOF, or refuses."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import time
+
+import pytest
+
+from pyredis.base.interfaces.system import ManualClock
+from pyredis.persistence.loading import LoadError
+from pyredis.server.inmemory.disk import SimDisk
+from pyredis.server.process.disk import Directory
+from tests.support.simlog import FOLDER, again, last_file, rewrite
+from tests.support.simserver import SimServer
+
+
+def start(disk, appendonly, clock=None, guard="yes"):
+    return SimServer(disk, clock, appendonly=appendonly, startup_guard=guard)
+
+
+@pytest.mark.sample(40)
+@pytest.mark.parametrize("seed", range(300))
+def test_no_history_of_switches_saves_and_crashes_goes_back(seed):
+    """The counter is on disk after a save, and after each write while the AOF is on."""
+    rng = random.Random(seed)
+    disk = SimDisk()
+    is_on = rng.random() < 0.5
+    server = start(disk, "yes" if is_on else "no")
+    value = stored = 0
+    for _ in range(25):
+        step = rng.choice(["write", "write", "save", "bgsave", "switch", "rewrite", "restart"])
+        if step == "write":
+            value = server("INCR", "n")
+        elif step == "save":
+            server.feed(("INCR", "n"), ("SAVE",))
+            value += 1
+        elif step == "bgsave":
+            server("BGSAVE")
+            server.children.finish()
+            server.tick()
+        elif step == "switch":
+            is_on = not is_on
+            assert server("CONFIG", "SET", "appendonly", "yes" if is_on else "no") == b"OK"
+            if is_on:
+                server.children.finish()
+                server.tick()
+        elif step == "rewrite":
+            rewrite(server)
+        else:
+            disk.kill()
+            is_on = rng.random() < 0.5
+            server = None
+            with contextlib.nullcontext() if is_on else contextlib.suppress(LoadError):
+                server = start(disk, "yes" if is_on else "no")
+            if server is None:
+                server, is_on = start(disk, "yes"), True
+            value = int(server("GET", "n") or 0)
+            assert value == stored
+        if is_on or step in ("save", "bgsave", "rewrite"):
+            stored = value
+
+
+@pytest.mark.parametrize("is_switched_off", [False, True])
+def test_a_snapshot_with_all_the_data_of_the_aof_is_not_refused(is_switched_off):
+    server = start(SimDisk(), "yes")
+    server("SET", "a", 1)
+    if is_switched_off:
+        server("CONFIG", "SET", "appendonly", "no")
+    server.feed(("SET", "a", 2), ("SAVE",))
+    assert again(server, appendonly="no", startup_guard="yes")("GET", "a") == b"2"
+
+
+def test_an_aof_that_the_snapshot_replaces_is_kept_and_can_be_loaded():
+    server = start(SimDisk(), "yes")
+    server("SET", "a", "old")
+    server("CONFIG", "SET", "appendonly", "no")
+    server.feed(("SET", "a", "new"), ("SAVE",))
+    server = again(server, startup_guard="yes")
+    rewrite(server)
+    assert server("GET", "a") == b"new"
+    server.disk.rename(f"{FOLDER}appendonly.aof.1.replaced.manifest", f"{FOLDER}old.manifest")
+    assert again(server, appendfilename="old", startup_guard="no")("GET", "a") == b"old"
+
+
+def test_an_aof_that_was_cut_back_on_purpose_beats_the_later_snapshot():
+    server = start(SimDisk(), "yes")
+    server("SET", "a", 1)
+    before = server.disk.files()[last_file(server)]
+    server.feed(("FLUSHALL",), ("SAVE",))
+    server.disk.overwrite(last_file(server), before)
+    assert again(server, startup_guard="yes")("GET", "a") == b"1"
+
+
+def test_without_the_guard_only_appendonly_decides():
+    server = start(SimDisk(), "yes")
+    server("SET", "a", 1)
+    assert again(server, appendonly="no", startup_guard="no")("DBSIZE") == 0
+
+
+def test_an_aof_that_has_lost_its_manifest_is_not_overwritten():
+    server = start(SimDisk(), "yes")
+    server("SET", "a", 1)
+    server.disk.remove(f"{FOLDER}appendonly.aof.manifest")
+    files = server.disk.files()
+    with pytest.raises(LoadError, match="Put the manifest back"):
+        again(server, startup_guard="yes")
+    assert server.disk.files() == files
+
+
+def damaged_length():
+    server = start(SimDisk(), "yes")
+    server.feed(("SET", "a", 1), ("SET", "b", "x" * 10000), ("SET", "c", 1))
+    name = last_file(server)
+    damaged = server.disk.files()[name].replace(b"$10000", b"$90000")
+    server.disk.overwrite(name, damaged)
+    return server, name, damaged
+
+
+def test_what_a_start_cuts_off_is_kept():
+    server, name, damaged = damaged_length()
+    assert again(server, startup_guard="yes")("KEYS", "*") == [b"a"]
+    files = server.disk.files()
+    assert files[name] + files[f"{name}.removed"] == damaged
+
+
+def test_nothing_is_cut_off_that_cannot_be_kept():
+    server, name, damaged = damaged_length()
+    server.disk.room_bytes = 100
+    with pytest.raises(LoadError, match="No space left"):
+        again(server, startup_guard="yes")
+    assert server.disk.files()[name] == damaged
+
+
+def test_debug_loadaof_without_an_aof_keeps_the_data():
+    server = SimServer(SimDisk(), appendonly="no", enable_debug_command="yes")
+    server("SET", "a", 1)
+    assert server("DEBUG", "LOADAOF").startswith(b"ERR")
+    assert server("GET", "a") == b"1"
+
+
+@pytest.mark.parametrize(
+    ("taken_s", "written_s", "loaded", "is_set_aside"),
+    [(-9, -9, b"aof", False), (9, 9, b"rdb", False), (-9, 9, b"aof", True), (0, 1, b"aof", True)],
+)
+def test_a_snapshot_without_a_mark_is_judged_by_time(
+    tmp_path, taken_s, written_s, loaded, is_set_aside
+):
+    """The times count from the AOF's last write."""
+    disk, now_s = Directory(str(tmp_path)), int(time.time())
+    server = start(disk, "yes", ManualClock((now_s + taken_s) * 1000), guard="no")
+    server("SET", "a", "aof")
+    server("CONFIG", "SET", "appendonly", "no")
+    server.feed(("SET", "a", "rdb"), ("SAVE",))
+    for path in (tmp_path / FOLDER).iterdir():
+        os.utime(path, (now_s + 0.5,) * 2)
+    os.utime(tmp_path / "dump.rdb", (now_s + written_s,) * 2)
+    server = start(disk, "yes")
+    server.node.aof.feed.drop()
+    assert server("GET", "a") == loaded
+    assert (tmp_path / "dump.rdb.unused").exists() == is_set_aside

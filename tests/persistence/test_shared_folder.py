@@ -1,0 +1,102 @@
+"""Real servers in one folder: none writes the files of another."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.processes import info, running, until
+
+pytestmark = pytest.mark.slow
+
+SNAPSHOTS = ("--save", "3600 1")
+AOF = ("--appendonly", "yes")
+
+
+def guarded(folder, *options, wait=True):
+    common = "--startup-guard", "yes", "--enable-protected-configs", "yes"
+    return running(folder, *common, *options, wait=wait)
+
+
+def contents(folder):
+    return {path: path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+
+
+@pytest.mark.parametrize("options", [SNAPSHOTS, AOF], ids=["rdb", "aof"])
+def test_a_second_server_is_refused_until_the_first_has_ended(tmp_path, options):
+    with guarded(tmp_path, *options) as first:
+        client = first.client()
+        client("SET", "a", 1)
+        with guarded(tmp_path, *options, wait=False) as second:
+            assert second.finish() == 1
+            assert "Another server uses" in second.log
+        client.send("SHUTDOWN")
+        first.finish()
+    with guarded(tmp_path, *options) as third:
+        assert third.client()("GET", "a") == b"1"
+
+
+def test_a_server_without_persistence_shares_the_folder_but_not_the_files(tmp_path):
+    with guarded(tmp_path, *SNAPSHOTS, *AOF) as first:
+        owner = first.client()
+        owner("SET", "a", 1)
+        owner("SAVE")
+        owner("SET", "a", 2)
+        before = contents(tmp_path)
+        with guarded(tmp_path) as second:
+            client = second.client()
+            for command in (
+                ("SAVE",),
+                ("BGSAVE",),
+                ("BGREWRITEAOF",),
+                ("CONFIG", "SET", "save", "1 1"),
+                ("CONFIG", "SET", "appendonly", "yes"),
+                ("SHUTDOWN", "SAVE"),
+            ):
+                assert client(*command).startswith(b"ERR"), command
+            owner("CONFIG", "SET", "repl-diskless-sync-delay", 0)
+            client("REPLICAOF", "127.0.0.1", first.port)
+            until(lambda: client("GET", "a") == b"2")
+        assert contents(tmp_path).items() >= before.items()
+
+
+def test_config_set_cannot_move_to_locked_files_and_releases_the_old_ones(tmp_path):
+    other = tmp_path / "other"
+    other.mkdir()
+    with guarded(tmp_path, *SNAPSHOTS) as first, guarded(other, *SNAPSHOTS) as second:
+        client = second.client()
+        assert b"Another server uses dump.rdb" in client("CONFIG", "SET", "dir", str(tmp_path))
+        assert client("CONFIG", "SET", "dir", str(tmp_path), "dbfilename", "b.rdb") == b"OK"
+        assert b"Another server uses" in client("CONFIG", "SET", "dbfilename", "dump.rdb")
+        assert first.client()("CONFIG", "SET", "dir", str(other)) == b"OK"
+
+
+def test_the_aof_of_a_server_with_another_snapshot_is_no_obstacle(tmp_path):
+    with guarded(tmp_path, *AOF) as first:
+        first.client()("SET", "a", 1)
+    with guarded(tmp_path, *SNAPSHOTS, "--dbfilename", "b.rdb") as second:
+        assert second.client()("SAVE") == b"OK"
+    with guarded(tmp_path, *AOF) as first:
+        assert first.client()("GET", "a") == b"1"
+
+
+def test_without_the_guard_a_second_server_starts(tmp_path):
+    with guarded(tmp_path, *SNAPSHOTS), guarded(tmp_path, "--startup-guard", "no") as second:
+        assert second.client()("SAVE") == b"OK"
+
+
+@pytest.mark.unix("file modes")
+def test_new_data_files_are_private_and_their_successors_keep_the_mode(tmp_path):
+    def modes():
+        files = [tmp_path / "dump.rdb", *(tmp_path / "appendonlydir").iterdir()]
+        return {path: path.stat().st_mode & 0o777 for path in files}
+
+    with guarded(tmp_path, *AOF) as server:
+        client = server.client()
+        client("SAVE")
+        assert set(modes().values()) == {0o600}
+        for path in modes():
+            path.chmod(0o640)
+        client("SAVE")
+        client("BGREWRITEAOF")
+        until(lambda: info(client, "aof_rewrite_in_progress") == "0")
+        assert set(modes().values()) == {0o640}
