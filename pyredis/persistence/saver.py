@@ -224,7 +224,8 @@ class Saver:
             return False
         self.saves += 1
         self._tried_ms = engine.monotonic_ms
-        if not self._claim():
+        # A file that is made only for a replica is no data to keep, so it needs no lasting claim.
+        if self.claims.is_snapshot_foreign() and not self._claim():
             self._set_status(ok=False)
             return False
         file, mark = self.place(), self.aof_mark()

@@ -70,7 +70,7 @@ def test_a_snapshot_with_all_the_data_of_the_aof_is_not_refused(is_switched_off)
     if is_switched_off:
         server("CONFIG", "SET", "appendonly", "no")
     server.feed(("SET", "a", 2), ("SAVE",))
-    assert again(server, appendonly="no", startup_guard="yes")("GET", "a") == b"2"
+    assert again(server, appendonly="no")("GET", "a") == b"2"
 
 
 def test_an_aof_that_the_snapshot_replaces_is_kept_and_can_be_loaded():
@@ -78,7 +78,7 @@ def test_an_aof_that_the_snapshot_replaces_is_kept_and_can_be_loaded():
     server("SET", "a", "old")
     server("CONFIG", "SET", "appendonly", "no")
     server.feed(("SET", "a", "new"), ("SAVE",))
-    server = again(server, startup_guard="yes")
+    server = again(server)
     rewrite(server)
     assert server("GET", "a") == b"new"
     server.disk.rename(f"{FOLDER}appendonly.aof.1.replaced.manifest", f"{FOLDER}old.manifest")
@@ -91,7 +91,7 @@ def test_an_aof_that_was_cut_back_on_purpose_beats_the_later_snapshot():
     before = server.disk.files()[last_file(server)]
     server.feed(("FLUSHALL",), ("SAVE",))
     server.disk.overwrite(last_file(server), before)
-    assert again(server, startup_guard="yes")("GET", "a") == b"1"
+    assert again(server)("GET", "a") == b"1"
 
 
 def test_without_the_guard_only_appendonly_decides():
@@ -106,7 +106,7 @@ def test_an_aof_that_has_lost_its_manifest_is_not_overwritten():
     server.disk.remove(f"{FOLDER}appendonly.aof.manifest")
     files = server.disk.files()
     with pytest.raises(LoadError, match="Put the manifest back"):
-        again(server, startup_guard="yes")
+        again(server)
     assert server.disk.files() == files
 
 
@@ -121,7 +121,7 @@ def damaged_length():
 
 def test_what_a_start_cuts_off_is_kept():
     server, name, damaged = damaged_length()
-    assert again(server, startup_guard="yes")("KEYS", "*") == [b"a"]
+    assert again(server)("KEYS", "*") == [b"a"]
     files = server.disk.files()
     assert files[name] + files[f"{name}.removed"] == damaged
 
@@ -130,7 +130,7 @@ def test_nothing_is_cut_off_that_cannot_be_kept():
     server, name, damaged = damaged_length()
     server.disk.room_bytes = 100
     with pytest.raises(LoadError, match="No space left"):
-        again(server, startup_guard="yes")
+        again(server)
     assert server.disk.files()[name] == damaged
 
 
@@ -161,3 +161,14 @@ def test_a_snapshot_without_a_mark_is_judged_by_time(
     server.node.aof.feed.drop()
     assert server("GET", "a") == loaded
     assert (tmp_path / "dump.rdb.unused").exists() == is_set_aside
+
+
+def test_switching_the_aof_on_keeps_one_that_another_server_has_written_meanwhile():
+    disk = SimDisk()
+    late = start(disk, "no")
+    start(disk, "yes")("SET", "a", "other")
+    late("CONFIG", "SET", "appendonly", "yes")
+    late.children.finish()
+    late.tick()
+    disk.rename(f"{FOLDER}appendonly.aof.1.replaced.manifest", f"{FOLDER}old.manifest")
+    assert again(late, appendfilename="old")("GET", "a") == b"other"

@@ -13,8 +13,7 @@ AOF = ("--appendonly", "yes")
 
 
 def guarded(folder, *options, wait=True):
-    common = "--startup-guard", "yes", "--enable-protected-configs", "yes"
-    return running(folder, *common, *options, wait=wait)
+    return running(folder, "--enable-protected-configs", "yes", *options, wait=wait)
 
 
 def contents(folder):

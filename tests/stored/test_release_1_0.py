@@ -61,7 +61,7 @@ def copied(name, tmp_path):
 
 
 def assert_whole(folder, **settings):
-    server = SimServer(Directory(str(folder)), startup_guard="yes", **settings)
+    server = SimServer(Directory(str(folder)), **settings)
     server.node.aof.feed.drop()
     assert read_all(server) == expected()
 

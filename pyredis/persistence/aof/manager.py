@@ -142,6 +142,21 @@ class AofManager:
         with contextlib.suppress(OSError):  # Snapshots then count as older.
             self._superseded = self.files.sizes()
 
+    def take_files(self) -> None:
+        """Claim the AOF for a rewrite. Keep any on disk whose data this server has not had.
+
+        Raises AofError or ManifestError.
+        """
+        if refusal := self.saver.claims.take_aof():
+            raise AofError(refusal)
+        if self.on or not self.engine.config.startup_guard:
+            return
+        files = self.files
+        files.read()
+        with contextlib.suppress(OSError):  # The rewrite reports a folder that it cannot use.
+            if not files.manifest.empty and files.sizes() != self._superseded:
+                files.manifest = files.set_aside()
+
     def _snapshot_mark(self) -> dict[str, object]:
         """Return the AUX field for a snapshot that is taken now; none without an AOF."""
         config, disk = self.engine.config, self.files.disk

@@ -94,8 +94,7 @@ class AofRewriter:
             return False
         self._state_at_start = self._manager.state
         try:
-            if refusal := self._manager.saver.claims.take_aof():
-                raise AofError(refusal)
+            self._manager.take_files()
             self._files.make(folder)
             self._open_increment(folder)
             self._folder = folder.fixed()

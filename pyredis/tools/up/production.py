@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.kinds import quoted
 from pyredis.local import NodeSpec
 from pyredis.protocol.client.blocking import Target
@@ -108,10 +109,9 @@ def _provide_certificate(layout: Layout, folder: Path) -> None:
     # The authority's key is never saved, so nobody can issue another.
     authority = trustme.CA(organization_name="pyredis up")
     certificate = authority.issue_cert(*hosts).private_key_and_cert_chain_pem
-    certificate.write_to_path(folder / "server.pem")
-    (folder / "server.pem").chmod(0o600)  # for copies; the folder protects the original
-    authority.cert_pem.write_to_path(folder / "ca.pem")
-    record.write_text("\n".join(hosts), "utf-8")
+    replace_file(folder / "server.pem", [certificate.bytes()], mode=PRIVATE)
+    replace_file(folder / "ca.pem", [authority.cert_pem.bytes()])
+    replace_file(record, ["\n".join(hosts).encode()])
 
 
 def _load_passwords(folder: Path) -> dict[str, str]:
@@ -119,8 +119,7 @@ def _load_passwords(folder: Path) -> dict[str, str]:
     path = folder / "passwords.json"
     if not path.exists():
         passwords = {user: secrets.token_hex(16) for user in _SERVER_USERS}
-        path.write_text(json.dumps(passwords, indent=2), "utf-8")
-        path.chmod(0o600)
+        replace_file(path, [json.dumps(passwords, indent=2).encode()], mode=PRIVATE)
     found: dict[str, str] = json.loads(path.read_text("utf-8"))
     return found
 
