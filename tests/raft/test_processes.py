@@ -131,7 +131,7 @@ def test_a_folder_serves_one_member_and_no_other_kind_of_server(tmp_path: Path) 
     first.command += members
     with first:
         local.wait_until((tmp_path / "raft/log").exists)
-        command = [*local.PYREDIS, "--port", str(port), *members]
+        command = [*local.PYREDIS, "--port", str(port), "--save", "", *members]
         second = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60)
         assert f"it belongs to the member 127.0.0.1:{first.port}" in second.stdout
         (tmp_path / "raft/log").rename(tmp_path / "away")  # as if both had started at once

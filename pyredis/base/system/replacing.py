@@ -47,7 +47,7 @@ def replace_file(
     suffix = "tmp" if lock else f"{os.getpid()}.tmp"
     temporary = os.path.join(folder, f"{name[:_STEM_CHARS]}.{suffix}")
     try:
-        with suppress(FileNotFoundError):
+        if os.path.lexists(temporary):
             os.unlink(temporary)
         first_mode = PRIVATE if os.path.exists(path) else mode
         fd = files.open_descriptor(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, first_mode)
