@@ -15,7 +15,6 @@ After each start:
 3. n is at least what the policy promises: with ``always`` all commands that got a reply, with
    ``everysec`` those with a reply two seconds before the power cut, with ``no`` those before the
    last start or the last ``appendonly no``. A killed process loses no command that got a reply.
-   The exception is ``everysec`` while a sync is running, since writes are delayed then.
 """
 
 from __future__ import annotations
@@ -161,7 +160,7 @@ class Run:
         disk, now_ms = self.disk, self.clock.time_ms
         if self.off_since is not None:
             pass  # nothing has been guaranteed since
-        elif self.policy == "always" or (killed and self.policy == "no"):
+        elif self.policy == "always" or killed:
             self.safe = max(self.safe, len(self.answered))
         elif self.policy == "everysec":
             old = sum(at_ms <= now_ms - LOST_MAX_MS for at_ms in self.answered)

@@ -22,8 +22,7 @@ if TYPE_CHECKING:
     from pyredis.lab.world.storage import NodeDisk
 
 _EVERYSEC_US: Final = 2 * US_PER_S
-"""Writes of this period may be lost with ``appendfsync everysec``: in a power cut, or, if the
-server delays writes to the file because a sync is slow, when the process ends."""
+"""Writes of this period may be lost in a power cut with ``appendfsync everysec``."""
 
 
 class _Exit(NamedTuple):
@@ -33,7 +32,6 @@ class _Exit(NamedTuple):
     foreign_ledgers: set[str]  # the clients whose key is in a slot of another server
     disk: NodeDisk
     has_current_files: bool  # they do not date from before its last full sync
-    is_aof_delayed: bool  # the AOF buffer was not empty
     is_aof_failing: bool
 
 
@@ -69,7 +67,6 @@ class RestartCheck:
             foreign_ledgers=self._foreign_ledgers(node),
             disk=node.disk,
             has_current_files=has_current_files,
-            is_aof_delayed=aof.feed.buffered_bytes > 0,
             is_aof_failing=bool(aof.errors.message),
         )
 
@@ -170,7 +167,7 @@ def _durable_until_us(node: SimDataNode, last_exit: _Exit) -> int | None:
     if last_exit.is_aof_failing and config.appendfsync != "always":
         return None  # as in Redis, the write that finds the disk full is acknowledged
     limit_us = node.ended_us
-    if config.appendfsync == "everysec" and (node.lost_power or last_exit.is_aof_delayed):
+    if config.appendfsync == "everysec" and node.lost_power:
         limit_us -= _EVERYSEC_US + node.sync_us
         if node.resumed_us > limit_us:  # a paused process cannot sync
             limit_us -= node.resumed_us - node.paused_us

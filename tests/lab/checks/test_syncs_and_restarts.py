@@ -237,11 +237,6 @@ class TestRestart:
         enable_aof(run.a, "no")
         assert restart_a(run) == unsynced("0.000", "no")
 
-    def test_a_kill_without_fsync_and_with_a_buffer(self, run: StubRun) -> None:
-        enable_aof(run.a, "no")
-        run.a.aof.feed.buffered_bytes = 1
-        assert restart_a(run) == unsynced("0.000", "no")
-
     def test_a_power_cut_without_fsync(self, run: StubRun) -> None:
         enable_aof(run.a, "no")
         run.a.lost_power = True
@@ -277,16 +272,6 @@ class TestRestart:
     def test_a_power_cut_after_the_window(self, run: StubRun) -> None:
         enable_aof(run.a, "everysec")
         run.a.lost_power = True
-        assert restart_a(run, age_us=WINDOW_US) == unsynced("2.000")
-
-    def test_a_buffered_write_within_the_window(self, run: StubRun) -> None:
-        enable_aof(run.a, "everysec")
-        run.a.aof.feed.buffered_bytes = 1
-        assert restart_a(run, age_us=WINDOW_US - 1) == PASSED
-
-    def test_a_buffered_write_after_the_window(self, run: StubRun) -> None:
-        enable_aof(run.a, "everysec")
-        run.a.aof.feed.buffered_bytes = 1
         assert restart_a(run, age_us=WINDOW_US) == unsynced("2.000")
 
     def test_a_full_disk_with_everysec(self, run: StubRun) -> None:
