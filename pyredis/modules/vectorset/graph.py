@@ -54,7 +54,7 @@ def _fold(values: Array) -> bytes:
     if len(values) > SKETCH_DIMENSIONS:
         places = np.arange(len(values)) % SKETCH_DIMENSIONS
         values = np.bincount(places, weights=values * _signs(len(values)))
-    return np.where(np.abs(values) < 1e9, values, 0).astype("f4").tobytes()  # no NaN or infinity
+    return bytes(np.where(np.abs(values) < 1e9, values, 0).astype("f4"))  # no NaN or infinity
 
 
 class _Distances(dict[int, float]):
