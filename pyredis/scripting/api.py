@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING, Any
 from pyredis.protocol.doubles import format_double
 from pyredis.protocol.resp import Error
 from pyredis.scripting.arithmetic import (
-    BIT_OPERATIONS,
     RandomNumbers,
+    and_table,
+    huge_word,
     pack_double,
     pack_float,
     unpack_double,
@@ -52,7 +53,7 @@ def new_sandbox(
 def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, Callable[..., Any]]:
     """Return the API functions, keyed by the names that the Lua side uses."""
     server = _ServerApi(scripting)
-    api: dict[str, Callable[..., Any]] = {
+    return {
         "sha1hex": _sha1hex,
         "setresp": server.setresp,
         "set_repl": server.set_repl,
@@ -69,8 +70,9 @@ def make_api(scripting: Scripting, random_numbers: RandomNumbers) -> dict[str, C
         "pack_double": pack_double,
         "pack_float": pack_float,
         "unpack_double": unpack_double,
+        "and_table": and_table,
+        "huge_word": huge_word,
     }
-    return api | {f"bit_{name}": work for name, work in BIT_OPERATIONS.items()}
 
 
 def _sha1hex(text: bytes) -> bytes:

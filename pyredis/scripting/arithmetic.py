@@ -1,8 +1,7 @@
-"""Arithmetic that Lua 5.1 lacks: 32-bit operations, float packing and Redis' random numbers.
+"""Arithmetic that Lua 5.1 lacks: some bit operations, float packing and Redis' random numbers.
 
 These functions are called from Lua with numbers and cannot fail. Whole numbers arrive as ints, all
-others as floats. Bit operations follow Lua BitOp: arguments are rounded half to even and wrapped to
-32 bits, and results are signed.
+others as floats.
 
 Random numbers come from the 48-bit linear congruential generator of C's lrand48, which Redis
 bundles so that math.random behaves identically on all platforms.
@@ -12,68 +11,29 @@ from __future__ import annotations
 
 import math
 import struct
-from collections.abc import Callable
-from typing import Any, Final
+from functools import cache
+from typing import Final
 
 Number = int | float
 
 _WORD: Final = 0xFFFFFFFF
-_SIGN: Final = 0x80000000
-_EXACT: Final = 2.0**51  # beyond it BitOp's conversion depends on the bits of a double
 
 
 # Bits
 
 
-def wrap(number: Number) -> int:
-    """Convert a number to an unsigned 32-bit integer, matching BitOp even for huge doubles."""
-    if type(number) is int and -(1 << 51) <= number <= 1 << 51:
-        return number & _WORD
-    if -_EXACT < number < _EXACT:
-        return round(number) & _WORD
+def huge_word(number: Number) -> int:
+    """Return the 32 bits that Lua BitOp takes from a number, also from one beyond 2**51."""
     # Adding 2**52 + 2**51 leaves the integer in the low bits, while there is one.
     low: int = struct.unpack("<Q", struct.pack("<d", float(number) + 6755399441055744.0))[0]
     return low & _WORD
 
 
-def signed(word: int) -> int:
-    """Interpret an unsigned 32-bit word as a signed integer."""
-    return word - (1 << 32) if word & _SIGN else word
-
-
-def _on_words(work: Callable[..., int]) -> Callable[..., int]:
-    def call(*numbers: Number) -> int:
-        return signed(work(*map(wrap, numbers)) & _WORD)
-
-    return call
-
-
-def _rotate(word: int, by: int) -> int:
-    by &= 31
-    return word << by | word >> (32 - by)
-
-
-def _tohex(number: Number, width: Number) -> bytes:
-    """Return the last abs(width) hex digits of a number, in upper case if width is negative."""
-    digits = signed(wrap(width))
-    text = b"%08X" % wrap(number) if digits < 0 else b"%08x" % wrap(number)
-    return text[8 - min(abs(digits), 8) :]
-
-
-BIT_OPERATIONS: Final[dict[str, Callable[..., Any]]] = {
-    "tobit": _on_words(lambda a: a),
-    "bnot": _on_words(lambda a: ~a),
-    "bswap": _on_words(lambda a: int.from_bytes(a.to_bytes(4, "little"), "big")),
-    "band": _on_words(lambda a, b: a & b),
-    "bor": _on_words(lambda a, b: a | b),
-    "bxor": _on_words(lambda a, b: a ^ b),
-    "lshift": _on_words(lambda a, n: a << (n & 31)),
-    "rshift": _on_words(lambda a, n: a >> (n & 31)),
-    "arshift": _on_words(lambda a, n: signed(a) >> (n & 31)),
-    "rol": _on_words(_rotate),
-    "ror": _on_words(lambda a, n: _rotate(a, -n)),
-    "tohex": _tohex,
-}
+@cache
+def and_table() -> bytes:
+    """Return ``a & b`` for all pairs of bytes, at the offset ``256 * a + b``."""
+    every_b = int.from_bytes(bytes(range(256)))
+    return b"".join((int.from_bytes(bytes([a]) * 256) & every_b).to_bytes(256) for a in range(256))
 
 
 # Floats

@@ -25,6 +25,7 @@ local ceil, concat, floor, huge, min = math.ceil, table.concat, math.floor, math
 
 local SIZES = {b = 1, B = 1, h = 2, H = 2, l = 8, L = 8, T = 8, f = 4, d = 8, x = 1}
 local INTEGER_BYTES_MAX = 32
+local REUSED_BYTES_MAX = 100
 local INT_MAX = 2147483647
 local TWO32 = 4294967296
 
@@ -34,15 +35,11 @@ end
 
 -- Convert a string or number argument to a string.
 local function text_of(value)
-  if type(value) == "number" then return tostring(value) end
-  return type(value) == "string" and value or nil
+  local kind = type(value)
+  return kind == "string" and value or kind == "number" and tostring(value) or nil
 end
 
 -- Formats
-
-local function reader(name, form)
-  return {name = name, form = match(form, "^%Z*"), at = 1, big = false, alignment = 1}
-end
 
 local function number_or(format, default)
   local digits, after = match(format.form, "^(%d+)()", format.at)
@@ -69,46 +66,71 @@ local function control(format, option)
   end
 end
 
--- Return the next field's option, size and aligned start at or after `position`, or nil at the
--- end of the format.
-local function next_field(format, position)
+-- Return the option and size of the next field, or nil at the end of the format.
+local function read_field(format)
   while true do
     local option = sub(format.form, format.at, format.at)
     if option == "" then return nil end
     format.at = format.at + 1
-    local size = SIZES[option]
     if option == "i" or option == "I" then
-      size = number_or(format, 4)
+      local size = number_or(format, 4)
       if size > INTEGER_BYTES_MAX then
         fail("integral size " .. size .. " is larger than limit of " .. INTEGER_BYTES_MAX)
       end
+      return option, size
     elseif option == "c" then
-      return option, number_or(format, 1), position
-    elseif option == "s" then
-      return option, 0, position
-    end
-    if size then
-      local step = min(size, format.alignment)
-      if step > 1 then position = position + -position % step end
-      return option, size, position
+      return option, number_or(format, 1)
+    elseif option == "s" or SIZES[option] then
+      return option, SIZES[option] or 0
     end
     control(format, option)
   end
 end
 
+-- A *field* has its option, its size, and the state of the format after it. The fields of a short
+-- format form a linked list, which is reused until the garbage collector takes it.
+local starts = {}
+for _, name in ipairs{"pack", "unpack", "size"} do
+  starts[name] = setmetatable({}, {__mode = "v"})
+end
+
+local function start_of(name, form)
+  local start = starts[name][form]
+  if not start then
+    start = {name = name, form = match(form, "^%Z*"), at = 1, big = false, alignment = 1}
+    starts[name][form] = start
+  end
+  return start
+end
+
+-- Return the next field, which has no option at the end. It begins at a multiple of its `step`.
+local function field_after(last)
+  local field = {
+    name = last.name, form = last.form, at = last.at, big = last.big, alignment = last.alignment,
+  }
+  local option, size = read_field(field)
+  field.option, field.size, field.step = option, size, 1
+  if option and option ~= "c" and size > 1 then field.step = min(size, field.alignment) end
+  field.is_signed = option and find(option, "%l")
+  if #field.form <= REUSED_BYTES_MAX then last.next = field end
+  return field
+end
+
 -- Numbers
+
+local CHARS = {}
+for code = 0, 255 do CHARS[code] = char(code) end
 
 local function packed_integer(number, size, big)
   if number ~= number or number == huge or number == -huge then number = -2 ^ 63 end
-  number = number < 0 and ceil(number) or floor(number)
-  local bytes = {}
-  for at = 1, min(size, 8) do
-    local low = number % 256
-    bytes[at] = char(low)
+  number = number < 0 and number + -number % 1 or number - number % 1
+  local text = ""
+  for at = 1, size do
+    local low = at <= 8 and number % 256 or 0
+    text = big and CHARS[low] .. text or text .. CHARS[low]
     number = (number - low) / 256
   end
-  local text = concat(bytes) .. rep("\0", size - 8)
-  return big and reverse(text) or text
+  return text
 end
 
 local function packed_float(number, size, big)
@@ -123,7 +145,7 @@ end
 
 local function unpacked_integer(text, first, size, big, signed)
   local high, low = 0, 0  -- 32 bits each, so that the sum is rounded only once
-  local read = min(size, 8)
+  local read = size < 8 and size or 8
   for at = read, 1, -1 do
     local b = byte(text, big and first + size - at or first + at - 1)
     if at > 4 then high = high * 256 + b else low = low * 256 + b end
@@ -143,10 +165,11 @@ end
 
 local function pack(...)
   local form = text_of((...)) or bad_argument(1, "pack", "string", select("#", ...), (...))
-  local format, values, given = reader("pack", form), {...}, 1
+  local field, values, given = start_of("pack", form), {...}, 1
   local pieces, total = {}, 0
   while true do
-    local option, size, start = next_field(format, total)
+    field = field.next or field_after(field)
+    local option, size, start = field.option, field.size, total + -total % field.step
     if not option then return concat(pieces) end
     if start > total then pieces[#pieces + 1] = rep("\0", start - total) end
     local piece
@@ -168,7 +191,7 @@ local function pack(...)
         local number = tonumber(value)
         if not number then complain(given, "pack", "number expected, got " .. type(value)) end
         local packed = (option == "f" or option == "d") and packed_float or packed_integer
-        piece = packed(number, size, format.big)
+        piece = packed(number, size, field.big)
       end
     end
     pieces[#pieces + 1] = piece
@@ -185,9 +208,10 @@ local function unpack_text(...)
   place = tonumber(place) or bad_argument(3, "unpack", "number", count, place)
   local position = (place < 0 and ceil(place) or floor(place)) - 1
   if position == -1 then complain(3, "unpack", "offset must be 1 or greater") end
-  local format, values, found = reader("unpack", form), {}, 0
+  local field, values, found = start_of("unpack", form), {}, 0
   while true do
-    local option, size, start = next_field(format, position)
+    field = field.next or field_after(field)
+    local option, size, start = field.option, field.size, position + -position % field.step
     if not option then break end
     if option == "c" and size == 0 then
       size = values[found]
@@ -206,9 +230,9 @@ local function unpack_text(...)
     elseif option == "c" then
       value = sub(text, start + 1, start + size)
     elseif option == "f" or option == "d" then
-      value = unpacked_float(text, start + 1, size, format.big)
+      value = unpacked_float(text, start + 1, size, field.big)
     elseif option ~= "x" then
-      value = unpacked_integer(text, start + 1, size, format.big, find(option, "%l"))
+      value = unpacked_integer(text, start + 1, size, field.big, field.is_signed)
     end
     if option ~= "x" then
       found = found + 1
@@ -222,9 +246,10 @@ end
 
 local function size_of(...)
   local form = text_of((...)) or bad_argument(1, "size", "string", select("#", ...), (...))
-  local format, total = reader("size", form), 0
+  local field, total = start_of("size", form), 0
   while true do
-    local option, size, start = next_field(format, total)
+    field = field.next or field_after(field)
+    local option, size, start = field.option, field.size, total + -total % field.step
     if not option then return total end
     if option == "s" or option == "c" and size == 0 then
       complain(1, "size", "option '" .. (option == "s" and "s" or "c0") .. "' has no fixed size")
