@@ -36,6 +36,7 @@ END: Final = 0xFF
 _COUNT_UNKNOWN: Final = 0xFFFF
 _MANY: Final = 1024
 _DIGITS_MAX: Final = 20
+_ZERO: Final = ord("0")
 _INT64_MAX: Final = (1 << 63) - 1
 _INT64_MIN: Final = -(1 << 63)
 
@@ -84,9 +85,14 @@ def encode_entry(entry: Entry) -> bytes:
     if isinstance(entry, int):
         return _encode_integer(entry)
     size = len(entry)
-    if size <= _DIGITS_MAX and (entry.isdigit() or entry[:1] == b"-"):
-        number = _integer(entry)
-        if number is not None:
+    # The canonical form of an integer has no leading zero, and there is no negative zero.
+    if size <= _DIGITS_MAX and (
+        (entry[0] != _ZERO or size == 1)
+        if entry.isdigit()
+        else entry[:1] == b"-" and entry[1:].isdigit() and entry[1] != _ZERO
+    ):
+        number = int(entry)
+        if size < _DIGITS_MAX - 1 or _INT64_MIN <= number <= _INT64_MAX:
             return _encode_integer(number)
     if size < 64:
         return entry.join(_FRAMES[size])
@@ -95,17 +101,6 @@ def encode_entry(entry: Entry) -> bytes:
     else:
         head = b"\xf0" + size.to_bytes(4, "little")
     return b"%b%b%b" % (head, entry, _back(len(head) + size))
-
-
-def _integer(text: bytes) -> int | None:
-    """Return the 64-bit integer whose canonical decimal form is ``text``, or None."""
-    try:
-        number = int(text)
-    except ValueError:
-        return None
-    if _INT64_MIN <= number <= _INT64_MAX and b"%d" % number == text:
-        return number
-    return None
 
 
 def _encode_integer(number: int) -> bytes:
