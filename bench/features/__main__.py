@@ -34,7 +34,8 @@ def main() -> None:
     # The imports below must find that checkout's pyredis, and so must child processes.
     sys.path.insert(0, str(checkout))
     os.environ["PYTHONPATH"] = str(checkout)
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+    for unusual in ("PYTHONDONTWRITEBYTECODE", "PYTHONUNBUFFERED"):
+        os.environ.pop(unusual, None)
     from bench import report
     from bench.features import frame
 

@@ -33,7 +33,7 @@ from pyredis.tools.console import (
     reading_replies,
     reason,
 )
-from pyredis.tools.files.rdb_view import read_keys
+from pyredis.tools.files.rdb_view import loaded_names, read_keys
 from pyredis.tools.login import SERVER, add_sentinel_login, add_server, locate_with_data_login
 
 _DESCRIPTION: Final = """\
@@ -157,19 +157,21 @@ def _fetch(source: Source, path: str) -> int:
     """Store a primary's snapshot, check the file, and return its number of keys."""
     with Client(source.target) as client:
         _write(path, client.dump())
-    count = 0
+    with suppress(RdbError):  # A valid snapshot of Redis may have values that pyredis cannot load.
+        return _count_keys(source, loaded_names(path))
     try:
-        for _, key in read_keys(path):
-            count += 1
-            if not source.slots:
-                continue
-            slot = slot_of(key.name)
-            if not source.slots >> slot & 1:
-                raise ToolError(
-                    f"{source.target.name} has keys in slot {slot}, which is not its own."
-                )
+        return _count_keys(source, (key.name for _, key in read_keys(path)))
     except RdbError as error:
         raise ToolError(f"The snapshot of {source.target.name} is not valid: {error}") from error
+
+
+def _count_keys(source: Source, names: Iterable[bytes]) -> int:
+    """Return the number of keys. Raises ToolError if one is not in the source's slots."""
+    count = 0
+    for name in names:
+        count += 1
+        if source.slots and not source.slots >> (slot := slot_of(name)) & 1:
+            raise ToolError(f"{source.target.name} has keys in slot {slot}, which is not its own.")
     return count
 
 

@@ -23,6 +23,9 @@ from __future__ import annotations
 import re
 from typing import Final, Literal, NamedTuple
 
+from pyredis.protocol import pipelines
+from pyredis.protocol.resp import encode_command
+
 _HEADER: Final = re.compile(rb"\*([1-9][0-9]{0,9})\r\n")
 _SIZE: Final = re.compile(rb"\$(0|[1-9][0-9]{0,9})\r\n")
 _SIZE_START: Final = re.compile(rb"(?:\$(?:(?:0|[1-9][0-9]{0,9})\r?)?)?\Z")
@@ -31,6 +34,7 @@ _TIMESTAMP: Final = re.compile(rb"#TS:([0-9]+)\Z")
 _ANNOTATION_MAX_BYTES: Final = 1024
 _ARGUMENT_MIN_BYTES: Final = len(b"$0\r\n\r\n")
 _OUTSIDE: Final = -1
+_WINDOW_BYTES: Final = 1 << 14
 
 
 class Truncated(Exception):
@@ -106,6 +110,16 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
     return argv, pos
 
 
+def _next_items(data: bytes, at: int) -> list[tuple[list[bytes], int]]:
+    """Return what ``parse_item`` does, for one item or more. The fast parser goes first."""
+    # It reads all that it is given, but accepts nothing after an annotation or a huge command.
+    annotation = data.find(b"\n#", at, at + _WINDOW_BYTES)
+    window = data[at : at + _WINDOW_BYTES if annotation < 0 else annotation + 1]
+    requests, _ = pipelines.parse(window)
+    found = [(argv, at := at + len(encode_command(argv))) for argv in requests]
+    return found or [parse_item(data, at)]
+
+
 class AofReader:
     """An incremental AOF parser. ``start`` is the file offset of the first byte it is fed.
 
@@ -138,9 +152,9 @@ class AofReader:
         at = 0
         try:
             while at < len(data):
-                argv, end = parse_item(data, at)
-                items.append(self._item(data, at, end, argv))
-                at = end
+                for argv, end in _next_items(data, at):
+                    items.append(self._item(data, at, end, argv))
+                    at = end
             self._wanted = 1
         except Truncated as cut:
             self._wanted = cut.wanted - at

@@ -10,7 +10,7 @@ from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.aof.syntax import AofReader, Item, Malformed
-from pyredis.protocol.specs.keys import find_keys
+from pyredis.protocol.specs.keys import FIRST, find_keys, has_keys
 
 if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Table
@@ -143,5 +143,7 @@ class AofSurvey:
         if name == b"select" and len(argv) == 2 and argv[1].isdigit():
             self._db = int(argv[1])
         elif entry is not None and not self.more_keys:
-            for key in find_keys(entry.spec, argv):
-                self._names.add((self._db, argv[key.at]))
+            if entry.key_position is FIRST and len(argv) > 1 and has_keys(entry.spec):
+                self._names.add((self._db, argv[1]))
+            else:
+                self._names.update((self._db, argv[key.at]) for key in find_keys(entry.spec, argv))

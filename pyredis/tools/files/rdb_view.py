@@ -38,7 +38,7 @@ from pyredis.data.codec.module_data import module_name
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import CORE_TYPES, MODULE_PATHS, type_of
 from pyredis.data.structures.hashes import Hash
-from pyredis.persistence.rdb.format import Event, Key, RdbError, SelectDb
+from pyredis.persistence.rdb.format import Event, Key, KeyBatch, RdbError, SelectDb
 from pyredis.persistence.rdb.reader import Reader
 from pyredis.protocol.glob import compile_glob
 from pyredis.tools.console import Arguments, Progress, ToolError, chunks, open_file, printable
@@ -66,6 +66,8 @@ def read_events(reader: Reader, parts: Iterable[bytes], size: int) -> Iterator[E
             for event in reader.feed(part):
                 if isinstance(event, Key):
                     keys += 1
+                elif isinstance(event, KeyBatch):
+                    keys += len(event.values)
                 yield event
             if reader.done:
                 break
@@ -89,6 +91,21 @@ def read_keys(path: str) -> Iterator[tuple[int, Key]]:
                 db = event.number
             elif isinstance(event, Key):
                 yield db, event
+
+
+def loaded_names(path: str) -> Iterator[bytes]:
+    """Yield the names of the keys in an RDB file, as a server with the strictest checks loads it.
+
+    That is faster than ``read_keys``, and raises the same errors. It also raises RdbError for what
+    pyredis cannot load, such as the value of an unknown module.
+    """
+    file, size = open_file(path)
+    with file:
+        for event in read_events(Reader(Config(), strict=True), chunks(file), size):
+            if isinstance(event, KeyBatch):
+                yield from event.values
+            elif isinstance(event, Key):
+                yield event.name
 
 
 # Listing
@@ -195,7 +212,8 @@ def main(arguments: list[str], program: str = "pyredis rdb") -> int:
         for db, key in read_keys(options.file):
             count += 1
             if is_wanted(db, key):
-                print(json_line(db, key, text) if options.json else text_line(db, key, now_ms))
+                line = json_line(db, key, text) if options.json else text_line(db, key, now_ms)
+                sys.stdout.write(f"{line}\n")
     except RdbError as error:
         raise ToolError(f"{options.file} is not valid: {error}") from error
     finally:
