@@ -17,6 +17,7 @@ import os
 import socket
 import ssl
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import islice
 from typing import Final, NamedTuple, Self
 
 from pyredis.base.system.sockets import unix_socket
@@ -231,21 +232,30 @@ class Client:
         Raises TransportError if the connection fails.
         """
         encoded = [encode_command(to_argv(command)) for command in commands]
+        return self.exchange(b"".join(encoded), len(encoded))
+
+    def exchange(self, requests: bytes, count: int) -> list[Reply]:
+        """Do what ``pipeline`` does, for ``count`` requests that are already encoded."""
         try:
-            self._connection.socket.sendall(b"".join(encoded))
+            self._connection.socket.sendall(requests)
         except OSError as error:
             raise self._failed(error) from error
-        return [self.read() for _ in encoded]
+        return self._read(count)
 
     def read(self) -> Reply:
         """Return the next reply or push message, such as one that follows SUBSCRIBE.
 
         Raises TransportError if the connection fails, or the data is not RESP.
         """
+        return self._read(1)[0]
+
+    def _read(self, count: int) -> list[Reply]:
+        replies: list[Reply] = []
         try:
             while True:
-                for reply in self._reader.replies():
-                    return reply
+                replies += islice(self._reader.replies(), count - len(replies))
+                if len(replies) == count:
+                    return replies
                 self._reader.receive(self._connection.take())
         except ValueError as error:
             raise TransportError(f"{self.target.name} is not a Redis server: {error}") from error

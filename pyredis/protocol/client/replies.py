@@ -126,11 +126,13 @@ class ReplyReader:
                 data = self._buffer = data[self._at :] + b"".join(self._chunks)
                 self._at = self._missing_bytes = 0
                 self._chunks.clear()
-            if len(data) <= _FREQUENT_MAX_BYTES and not self._open and data in _FREQUENT:
-                self._buffer = b""
-                yield _FREQUENT[data]
-                continue
-            reply = self._parse()
+            at = self._at
+            line = data[at : data.find(b"\n", at, at + _FREQUENT_MAX_BYTES) + 1]
+            if line in _FREQUENT and not self._open:
+                self._at = at + len(line)
+                reply = _FREQUENT[line]
+            else:
+                reply = self._parse()
             if self._at == len(data):
                 self._buffer = b""
                 self._at = 0

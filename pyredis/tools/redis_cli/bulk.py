@@ -8,9 +8,11 @@ from typing import BinaryIO, Final
 
 from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.base.system.text import as_bytes, open_text
+from pyredis.protocol import pipelines
 from pyredis.protocol.client.blocking import Client
 from pyredis.protocol.client.replies import Failure, Reply
 from pyredis.protocol.requests import ProtocolError, RequestReader
+from pyredis.protocol.resp import encode_command
 from pyredis.tools.console import CHUNK_BYTES, ToolError, cause, reason
 from pyredis.tools.redis_cli.session import Session
 
@@ -49,8 +51,8 @@ def pipe(session: Session, source: BinaryIO) -> int:
     errors = replies = 0
     session.connect()
     try:
-        for commands in _batches(source):
-            for reply in session.pipeline(commands):
+        for commands, encoded in _batches(source):
+            for reply in session.pipeline(commands, encoded):
                 replies += 1
                 if isinstance(reply, Failure):
                     errors += 1
@@ -75,25 +77,47 @@ def _chunks(source: BinaryIO) -> Iterator[bytes]:
     yield b"\n"  # It ends a last line, and is too short to complete a value that was cut off.
 
 
-def _batches(source: BinaryIO) -> Iterator[list[list[bytes]]]:
-    """Yield the commands that each chunk of the input completes. Raises ToolError."""
+def _batches(source: BinaryIO) -> Iterator[tuple[list[list[bytes]], bytes]]:
+    """Yield the commands that each chunk completes, and their RESP. Raises ToolError."""
     reader = RequestReader()
     number = 1
     for chunk in _chunks(source):
-        reader.receive(chunk)
-        commands = []
-        problem = ""
-        try:
-            while not problem and (argv := reader.next()) is not None:
-                if {argv[0].lower(), b".".join(argv[:2]).lower()} & _WITHOUT_ONE_REPLY:
-                    problem = "--pipe needs exactly one reply to each command"
-                else:
-                    commands.append(argv)
-        except ProtocolError as error:
-            problem = str(error)
-        yield commands
+        commands, encoded, problem = _parse(reader, chunk)
+        if (at := _first_without_one_reply(commands)) is not None:
+            problem = "--pipe needs exactly one reply to each command"
+            del commands[at:]
+            encoded = b"".join(map(encode_command, commands))
+        yield commands, encoded
         number += len(commands)
         if problem:
             raise ToolError(f"Stopped before command {number}: {problem}")
     if reader.has_input:
         raise ToolError(f"Stopped before command {number}: the input ends in the middle of it")
+
+
+def _parse(reader: RequestReader, chunk: bytes) -> tuple[list[list[bytes]], bytes, str]:
+    """Return the commands that a chunk completes, their RESP, and what is wrong after them."""
+    commands: list[list[bytes]] = []
+    parts = []
+    # As in the server, the fast parser goes first. What it accepts can be sent as it is.
+    if (begun := reader.take_unparsed(len(chunk))) is not None:
+        data = begun + chunk
+        commands, chunk = pipelines.parse(data)
+        parts.append(data[: len(data) - len(chunk)])
+    reader.receive(chunk)
+    problem = ""
+    try:
+        for argv in iter(reader.next, None):
+            commands.append(argv)
+            parts.append(encode_command(argv))
+    except ProtocolError as error:
+        problem = str(error)
+    return commands, b"".join(parts), problem
+
+
+def _first_without_one_reply(commands: list[list[bytes]]) -> int | None:
+    for at, argv in enumerate(commands):
+        name = argv[0].lower()
+        if (b".".join(argv[:2]).lower() if name == b"client" else name) in _WITHOUT_ONE_REPLY:
+            return at
+    return None

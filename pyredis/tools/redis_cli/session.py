@@ -166,14 +166,14 @@ class Session:
             reply = None  # the end of the connection is the reply
         return reply
 
-    def pipeline(self, commands: list[list[bytes]]) -> list[Reply]:
-        """Run commands without printing, and return their replies. Raises ClientError.
+    def pipeline(self, commands: list[list[bytes]], encoded: bytes) -> list[Reply]:
+        """Run commands, also given as RESP, and return their replies. Raises ClientError.
 
         If redirections are followed, each other node gets its share of the commands in their
         order, so those on one key keep it. As in ``run``, a transaction is not redirected.
         """
-        replies = self.connect().pipeline(commands)
-        pending = self._outside_transactions(commands)
+        replies = self.connect().exchange(encoded, len(commands))
+        pending = self._outside_transactions(commands) if self._redirections_max else []
         for _ in range(self._redirections_max):
             # For each node: the redirections to it, by the index of the command.
             shares: dict[Target, dict[int, _Redirection]] = {}
