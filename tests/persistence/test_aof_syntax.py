@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from itertools import accumulate
+from random import Random
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -121,6 +124,16 @@ def test_an_item_is_delivered_with_its_last_byte(item: bytes) -> None:
         assert reader.good == 0
         assert [(each.start, each.end) for each in reader.feed(item[cut:])] == [(0, len(item))]
         assert reader.finish() == ""
+
+
+def test_offsets_are_exact_among_annotations_and_large_commands() -> None:
+    values = [b"a", b"\n#TS:1\r\n", b"x" * 20_000, b"\r\n"]
+    kinds = [b"#TS:7\r\n", encode_command([b"a"] * 3000), *[SET] * 9]
+    kinds += [encode_command([b"SET", b"k", value]) for value in values]
+    parts = Random(1).choices(kinds, k=200)
+    items = AofReader().feed(b"".join(parts))
+    assert [item.end for item in items] == list(accumulate(map(len, parts)))
+    assert [item.argv for item in items] == [parse_item(part, 0)[0] for part in parts]
 
 
 def test_an_empty_file_is_complete() -> None:

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import base64
 import json
+from itertools import product
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from pyredis.persistence.rdb.format import RdbError
 from pyredis.persistence.rdb.writer import write
 from pyredis.tools.cli import main
+from pyredis.tools.files.rdb_view import loaded_names, read_keys
 from tests.support import new_client
 from tests.tools.samples import SMALL
 
@@ -36,6 +39,32 @@ def dump(tmp_path: Path) -> Path:
     path = tmp_path / "dump.rdb"
     path.write_bytes(b"".join(write(client.engine.ks.dbs)))
     return path
+
+
+@pytest.mark.slow
+def test_the_check_of_a_backup_accepts_nothing_that_the_listing_rejects(dump: Path) -> None:
+    client = new_client()
+    for request in (
+        "SADD i 1 2 3",
+        "SADD s a b",
+        "HSET h a 1 b 2",
+        "ZADD z 1 a 2 b",
+        "RPUSH l 1 a",
+    ):
+        client(*request.split())
+    accepted = 0
+    for whole in (dump.read_bytes(), b"".join(write(client.engine.ks.dbs))):
+        for at, change in product(range(9, len(whole) - 8), (1, 3, 128)):
+            data = bytearray(whole[:-8] + bytes(8))  # a checksum of 0 is not verified
+            data[at] ^= change
+            dump.write_bytes(data)
+            try:
+                names = list(loaded_names(str(dump)))
+            except RdbError:
+                continue
+            assert names == [key.name for _, key in read_keys(str(dump))]
+            accepted += 1
+    assert accepted > 100
 
 
 def view(capsys: pytest.CaptureFixture[str], *arguments: object) -> str:
