@@ -9,11 +9,11 @@ from pathlib import Path
 
 from bench import report
 from bench.cpu import measure, replay, sweep
-from bench.sections import datasets, migration, pauses
+from bench.sections import memory, migration, pauses
 from bench.servers import OURS, REDIS, Server, Target, cores, pinned
 from pyredis.protocol.client.blocking import ResponseError
 
-SECTIONS = ("programs", "cpu", "settings", "commands", "memory", "datasets", "pauses", "migration")
+SECTIONS = ("programs", "cpu", "settings", "commands", "memory", "pauses", "migration")
 
 
 def arguments() -> argparse.Namespace:
@@ -49,7 +49,6 @@ def tables(
     """Yield each table as soon as it is measured."""
     wanted = set(options.only or SECTIONS)
     scale = 0.4 if options.quick else 1.0
-    few_rounds = min(options.rounds, 3)
     plan = measure.Plan(targets, core, options.rounds, scale)
     if "programs" in wanted:
         yield from replay.tables(replay.costs(plan))
@@ -60,9 +59,7 @@ def tables(
     if "commands" in wanted:
         yield sweep.summary_table(sweep.costs(plan))
     if "memory" in wanted:
-        yield datasets.memory_table(targets, 50_000 if options.quick else 500_000, core)
-    if "datasets" in wanted:
-        yield from datasets.tables(targets, few_rounds, options.quick, core)
+        yield memory.table(targets, 50_000 if options.quick else 500_000, core)
     if "pauses" in wanted:
         yield pauses.table(targets, 200_000 if options.quick else 1_000_000, core)
     if "migration" in wanted:

@@ -63,7 +63,7 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
         "a list of {}",
         _list,
         _ELEMENTS,
-        ["LRANGE a HALF HALF+9", "LPOS a none", "SORT a", "DUMP a"],
+        ["LRANGE a HALF HALF+9", "LPOS a none", "LREM a 0 none", "SORT a", "DUMP a"],
     ),
     ("a hash of {}", _hash, _ELEMENTS, ["HGETALL a", "MEMORY USAGE a SAMPLES 0"]),
     ("sets of {}", _sets, _ELEMENTS, ["SINTER a b", "SUNIONSTORE c a b"]),
@@ -79,9 +79,14 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
         ],
     ),
     ("{} places", _places, _ELEMENTS, ["GEOSEARCH a FROMLONLAT 13.5 52.5 BYRADIUS 20 km ASC"]),
-    ("{} bytes", _bitmaps, _BYTES, ["BITCOUNT a", "BITOP XOR c a b", "BITPOS zeros 1", "GET a"]),
+    (
+        "{} bytes",
+        _bitmaps,
+        _BYTES,
+        ["BITCOUNT a", "BITOP XOR c a b", "BITPOS zeros 1", "SETBIT a HALF 1", "GET a"],
+    ),
     ("3 counters of {}", _counters, (100, 20_000), ["PFCOUNT a b c", "PFMERGE d a b c"]),
-    ("{} keys", _keys, _ELEMENTS, ["KEYS m0*"]),
+    ("{} keys", _keys, _ELEMENTS, ["KEYS m0*", "SCAN 0 COUNT 100"]),
 ]
 
 
@@ -93,7 +98,11 @@ def _repeat(setup: Setup, command: str, run: Run, size: int) -> Cost:
 
 for _input, _setup, _sizes, _commands in _REPEATABLE:
     for _command in _commands:
-        _name = " ".join(word for word in _command.split()[:2] if word.isupper())
+        _name = " ".join(
+            word
+            for word in _command.split()[:2]
+            if word.isupper() and word not in ("GROUP", "HALF")
+        )
         row(f"{_name}, {_input}", *_sizes)(partial(_repeat, _setup, _command))
 
 
@@ -119,6 +128,12 @@ def pfadd_many(run: Run, size: int) -> Cost:
 def bitfield(run: Run, size: int) -> Cost:
     operations = [("INCRBY", "u8", 8 * run.rng.randrange(10_000), 1) for _ in range(size)]
     return run.commands([["BITFIELD", "a", *(word for each in operations for word in each)]])
+
+
+@row("LCS, {} bytes", 100, 2000)
+def common_subsequence(run: Run, size: int) -> Cost:
+    strings = [["SET", key, "".join(run.rng.choices("ACGT", k=size))] for key in "ab"]
+    return run.commands([["LCS", "a", "b"]], strings)
 
 
 @row("PUBLISH, 100 times to {} subscribers", 5, 500)

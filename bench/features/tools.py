@@ -1,5 +1,6 @@
 """The command-line tools, and starting and saving a server. A tool's time includes its start."""
 
+import os
 import shutil
 from functools import partial
 from pathlib import Path
@@ -7,7 +8,8 @@ from typing import Final
 
 from bench.features.frame import PYREDIS, Cost, Run, row
 from bench.features.inputs import mixed_keys
-from bench.servers import OURS, REDIS, Target
+from bench.servers import OURS, REDIS, Server, Target
+from pyredis.local import wait_until
 from pyredis.protocol.client.blocking import to_argv
 from pyredis.protocol.resp import encode_command
 
@@ -108,3 +110,34 @@ def start_from_append_only_file(run: Run, size: int) -> Cost:
 @row("SAVE, {} keys", *_KEYS)
 def save(run: Run, size: int) -> Cost:
     return run.commands([["SAVE"]], mixed_keys(run.rng, size))
+
+
+@row("full synchronization of a replica, {} keys", *_KEYS)
+def full_synchronization(run: Run, size: int) -> Cost:
+    def synchronize(primary: Server, target: Target) -> float:
+        with run.server(target) as replica:
+            started_s = _with_children_s(primary) + replica.cpu_s()
+            replica.call("REPLICAOF", *primary.address)
+            wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
+            wait_until(lambda: primary.info("persistence")["rdb_bgsave_in_progress"] == "0")
+            return _with_children_s(primary) + replica.cpu_s() - started_s
+
+    with run.servers(mixed_keys(run.rng, size), "--repl-diskless-sync-delay", "0") as (ours, peer):
+        return run.best(partial(synchronize, ours, OURS), partial(synchronize, peer, REDIS))
+
+
+def _with_children_s(server: Server) -> float:
+    """Return the CPU seconds of a server, and of the children that it has reaped."""
+    fields = Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()
+    return server.cpu_s() + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+
+def _up(kind: str, run: Run, size: int) -> Cost:
+    command = [*PYREDIS, "up", kind]
+    return run.programs(
+        [*command, "--", "true"], [*command, "--server", "redis-server", "--", "true"]
+    )
+
+
+for _kind in ("sentinel", "cluster"):
+    row(f"up {_kind}", peer="the same with redis-server")(partial(_up, _kind))
