@@ -40,7 +40,7 @@ def fill(primary: Member, loss: str) -> None:
     """Write the keys, and wait for the replica. An old snapshot gets a tenth of them."""
     for number, key in enumerate(KEYS):
         if number == 10 and loss == "old snapshot":
-            primary.call("WAIT", 1, 20_000)  # SAVE fails until the first sync has ended.
+            wait_until(lambda: primary.info()["rdb_bgsave_in_progress"] == "0")  # of the first sync
             primary.call("SAVE")
         primary.call("SET", key, number)
     assert primary.call("WAIT", 1, 20_000) == 1
