@@ -46,6 +46,8 @@ class IncomingSnapshotError(Exception):
 def loads_directly(saver: Saver) -> bool:
     """Return whether a snapshot starting now would be parsed from the socket, without a file."""
     mode = saver.engine.config.repl_diskless_load
+    if saver.engine.role == "master" and not saver.engine.config.save:
+        return True  # It takes its data back, and must not find this snapshot at a later start.
     empty = not any(db.data for db in saver.engine.ks.dbs)
     return mode in ("swapdb", "flushdb") or (mode == "on-empty-db" and empty) or saver.disk is None
 

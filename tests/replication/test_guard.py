@@ -91,7 +91,7 @@ def test_the_primary_fetches_its_data_from_a_replica_that_does_not_send_it(loss:
 @pytest.mark.parametrize("load", ["disabled", "swapdb", "on-empty-db"])
 def test_a_large_snapshot_arrives_in_pieces(load: str) -> None:
     group, primary, _ = group_of(1)
-    primary.settings["repl_diskless_load"] = load
+    primary.settings |= {"repl_diskless_load": load, "save": "60 1"}
     for number in range(3):
         primary("SET", number, random.Random(number).randbytes(300_000))
     digest = primary.digest()
@@ -107,6 +107,25 @@ def test_the_replica_with_the_most_is_copied(loss: str) -> None:
     primary("SET", "last", 1)
     digest = primary.digest()
     crash(primary, loss)
+    recover(group, digest)
+
+
+def test_a_primary_without_persistence_keeps_no_snapshot_of_the_copy() -> None:
+    group, primary, _ = group_of(1)
+    digest = fill(primary)
+    crash(primary)
+    recover(group, digest)
+    assert primary.disk.names() == [RECORD]
+
+
+def test_a_snapshot_that_is_loaded_in_place_of_a_lost_aof_may_be_old() -> None:
+    group = Group()
+    primary, _ = group.pair(appendonly="yes")
+    digest = fill(primary, "old snapshot")
+    primary.kill()
+    files = primary.disk.files()
+    primary.disk.restore({name: files[name] for name in ("dump.rdb", RECORD)})
+    primary.boot()
     recover(group, digest)
 
 
@@ -269,6 +288,7 @@ def test_a_copy_that_keeps_failing_protects_the_replica_for_a_limited_time(cause
     group, primary, (replica,) = group_of(1, **(LIKE_REDIS if cause == "no route" else {}))
     fill(primary)
     group.refusing.add(replica.name)
+    primary.settings["save"] = "60 1"
     primary.disk.room_bytes = 0 if cause == "full disk" else None
     crash(primary)
     group.wait(RETRIES_MS - 500)

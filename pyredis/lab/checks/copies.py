@@ -169,7 +169,8 @@ class Copies:
         if status.link_up and status.primary_address is not None and is_changed:
             host, port = status.primary_address
             source = self.of.get(self._model.run.node_at(host, str(port)))
-            copy.replication.linked_to = source and (source.node.name, source.node.incarnation)
+            if source is not None:
+                copy.replication.linked_to = source.node.name, source.node.incarnation
 
         if self._batch_commands[node.name]:
             for command in self._executed_in_batch(copy):
