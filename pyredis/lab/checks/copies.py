@@ -166,11 +166,8 @@ class Copies:
                 self._record_change(copy, client, status)
         elif copy.replication.flushed and status.link_up:
             self._record_full_sync(copy)
-        if status.link_up and status.primary_address is not None and is_changed:
-            host, port = status.primary_address
-            source = self.of.get(self._model.run.node_at(host, str(port)))
-            if source is not None:
-                copy.replication.linked_to = source.node.name, source.node.incarnation
+        if is_changed:
+            self._record_link(copy, status)
 
         if self._batch_commands[node.name]:
             for command in self._executed_in_batch(copy):
@@ -198,6 +195,13 @@ class Copies:
         elif copy.is_primary:
             # A primary can take a new replication ID without beginning a new period.
             self._periods_by_replid[status.replid] = copy.own_period
+
+    def _record_link(self, copy: DataCopy, status: ReplicationStatus) -> None:
+        """Record with which process a replica is in sync, if it is."""
+        if status.link_up and status.primary_address is not None:
+            host, port = status.primary_address
+            if source := self.of.get(self._model.run.node_at(host, str(port))):
+                copy.replication.linked_to = source.node.name, source.node.incarnation
 
     def _record_demotion(self, copy: DataCopy) -> None:
         copy.on_demotion()
