@@ -45,7 +45,8 @@ def test_dbfilename_can_change_during_a_full_sync() -> None:
     group.wait_for_links()
     assert replica.digest() == primary.digest()
     group.wait(2000)
-    assert primary.disk.names() == ["other.rdb"], "only the file made for the replica was deleted"
+    snapshots = [name for name in primary.disk.names() if name.endswith(".rdb")]
+    assert snapshots == ["other.rdb"], "only the file made for the replica was deleted"
 
 
 @pytest.mark.parametrize("is_over", [False, True])

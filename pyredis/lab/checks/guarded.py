@@ -7,16 +7,19 @@ writes that it has accepted since the restart, if no other server has them.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
 from pyredis.lab.checks.periods import Deletion, StartKind
+from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.copies import Copies
     from pyredis.lab.checks.data_copy import DataCopy
     from pyredis.lab.checks.failover_model import FailoverModel
     from pyredis.lab.checks.write_sets import WriteId
+
+_RECOVERY_US: Final = 3 * US_PER_S  # That leaves two of the five seconds for which a guard waits.
 
 
 def wrong_erasure(
@@ -54,11 +57,10 @@ def _could_be_heard(
     """Return whether a replica was in sync before a restart, and nothing has hindered it since."""
     if replica.replication.linked_to != (primary.node.name, primary.node.incarnation - 1):
         return False
-    faults = model.faults
-    return since_us >= max(
-        faults.reliable_since_us(replica.node, [primary.node]),
-        faults.reliable_since_us(primary.node, [replica.node]),
-    )
+    # The restart itself counts as a fault, which lasts as long again as the server was down.
+    is_primary_sound = primary.node.fault_free_us <= since_us + _RECOVERY_US
+    is_route_sound = model.faults.reliable_since_us(replica.node, [primary.node]) <= since_us
+    return is_primary_sound and is_route_sound
 
 
 def discarded(copies: Copies, primary: DataCopy, write: WriteId, now_us: int) -> Deletion:
