@@ -20,11 +20,15 @@ class Model(NamedTuple):
 
     States are hashable. ``step`` uses only ``f``, ``value``, ``status`` and ``result``. Reads and
     operations with the status "fail" do not change the state.
+
+    If an object is never asked more than whether it has a certain state, ``asks`` returns the
+    states about which an operation asks. The operation treats all others alike.
     """
 
     initial: Any
     step: Callable[[Any, Operation], Any]
     functions: tuple[str, ...] = ()
+    asks: Callable[[Operation], tuple[Any, ...]] | None = None
 
 
 def _register(value: Any, op: Operation) -> Any:
@@ -36,6 +40,12 @@ def _register(value: Any, op: Operation) -> Any:
     if op.status == "fail":
         return value if value != old else IMPOSSIBLE
     return new if value == old else IMPOSSIBLE
+
+
+def _asked_of_register(op: Operation) -> tuple[Any, ...]:
+    if op.f == "write":
+        return ()
+    return (op.result,) if op.f == "read" else (op.value[0],)
 
 
 def _counter(count: int, op: Operation) -> Any:
@@ -55,7 +65,7 @@ def _lock(holders: tuple[Any, ...], op: Operation) -> Any:
     return after if holders == before else IMPOSSIBLE
 
 
-REGISTER: Final = Model(None, _register, ("read", "write", "cas"))
+REGISTER: Final = Model(None, _register, ("read", "write", "cas"), _asked_of_register)
 COUNTER: Final = Model(0, _counter, ("read", "add"))
 LOCK: Final = Model((), _lock, ("acquire", "release"))
 MODELS: Final = (REGISTER, COUNTER, LOCK)

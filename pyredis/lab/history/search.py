@@ -12,7 +12,7 @@ The search builds the order from the front, as in Wing and Gong, "Testing and Ve
 Objects" (JPDC, 1993). Of the operations not placed yet, take the one with the earliest reply. By
 rule 1, only those called before that reply can come next; try each that rule 2 allows. Many
 beginnings place the same operations and leave the same state, and one of them is enough: Lowe,
-"Testing for Linearizability" (Concurrency and Computation, 2017). Three more shortcuts, each marked
+"Testing for Linearizability" (Concurrency and Computation, 2017). Four more shortcuts, each marked
 below, deal with reads and with operations that may be left out.
 
 The problem is NP-complete (Gibbons and Korach, 1997). The time is exponential in the number of
@@ -23,7 +23,7 @@ from __future__ import annotations
 
 import heapq
 import itertools
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from pyredis.lab.history.models import IMPOSSIBLE, Model
@@ -33,6 +33,8 @@ from pyredis.lab.history.operations import NEVER, Operation
 _RIVALS_PER_STEP: Final = 4  # comparisons of a prefix with earlier ones
 _OPERATION_STEPS: Final = 2  # for trying an operation, or for keeping it in a prefix
 _PREFIX_STEPS: Final = 20  # for keeping a prefix, so that the budget also limits memory
+
+_UNASKED: Final = object()  # stands for each state about which no later operation asks
 
 
 class TooHardError(Exception):
@@ -96,6 +98,7 @@ class Search:
         self._budget.spend(len(required))
         last = max(required, default=-1)
         furthest = 0
+        essence = self._essence(required)
         seen: dict[tuple[int, Any, frozenset[int]], list[frozenset[int]]] = {}
         arrivals = itertools.count()  # breaks ties in the queue
         empty = Prefix(first=0, state=self._model.initial, placed=frozenset(), used=frozenset())
@@ -108,7 +111,7 @@ class Search:
             furthest = max(furthest, prefix.first)
             # Shortcut: an unused optional operation is never a burden. So skip a prefix that
             # equals an earlier one, except that it has used more of them.
-            rivals = seen.setdefault((prefix.first, prefix.state, prefix.placed), [])
+            rivals = seen.setdefault((prefix.first, essence(prefix), prefix.placed), [])
             self._budget.spend(len(rivals) // _RIVALS_PER_STEP)
             if any(map(prefix.used.issuperset, rivals)):
                 continue
@@ -127,6 +130,24 @@ class Search:
             backward.append(rest.last)
             rest = rest.earlier
         return backward[::-1]
+
+    def _essence(self, required: Collection[int]) -> Callable[[Prefix], Any]:
+        """Return a function that gives the state of a prefix, as far as it can still matter.
+
+        Shortcut: the states about which no later operation asks are all alike. Otherwise each write
+        that may be left out would lead to a state of its own, for the whole rest of the search.
+        """
+        asks = self._model.asks
+        if asks is None:
+            return lambda prefix: prefix.state
+        self._budget.spend(len(self.operations))
+        last_asked = {
+            state: number
+            for number, op in enumerate(self.operations)
+            if number in required or op.f != "read"  # An optional read is always left out.
+            for state in asks(op)
+        }
+        return lambda p: p.state if last_asked.get(p.state, -1) >= p.first else _UNASKED
 
     def _priority(self, prefix: Prefix) -> tuple[int, int]:
         """Put the prefixes with the fewest unanswered operations first, and of these the longest.

@@ -155,6 +155,18 @@ def test_examples(text: str, culprits: list[str], own_writes: bool, monotonic: b
     assert monotonic_reads(operations).holds is monotonic
 
 
+@pytest.mark.parametrize(
+    ("last", "culprits"),
+    [("b read 999", ["a: write 1000", "b: read -> 999"]), ("b read 5000", ["b: read -> 5000"])],
+)
+def test_one_wrong_read_among_two_thousand_operations_is_named(
+    last: str, culprits: list[str]
+) -> None:
+    pairs = "".join(f"a write {n}, b read {n}, " for n in range(1, 1000))
+    verdict = linearizable(sequence(f"{pairs}a write 1000, {last}"), steps=1_000_000)
+    assert list(map(str, verdict.culprits)) == culprits
+
+
 def test_a_refused_operation_has_no_effect() -> None:
     history = History()
     history.refuse(history.invoke("a", "write", 1), "READONLY")
