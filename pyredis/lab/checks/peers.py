@@ -31,6 +31,8 @@ def snapshot(
     """Return the state of ``peer`` with ``held``, as ``winner`` starts or wins ``election``."""
     electable: Writes = {}
     rivaling: Writes = {}
+    # Only an election needs a fault as its reason, and finding one walks all routes of the peer.
+    fault = _describe_fault(model, peer, _faults_count_from_us(peer, election)) if election else ""
     if election is not None and peer.node.name in election.candidates:
         time_us = election.candidates[peer.node.name]
         electable = _received_by(peer, held, time_us)
@@ -42,7 +44,7 @@ def snapshot(
         period=peer.period,
         is_primary=peer.is_ready_primary,
         is_promotable=_is_promotable(model, peer),
-        fault=_describe_fault(model, peer, _faults_count_from_us(peer, election)),
+        fault=fault,
         replicaof=peer.replication.replicaof,
     )
 
@@ -66,9 +68,9 @@ def _received_by(peer: DataCopy, held: Writes, time_us: int) -> Writes:
     return received
 
 
-def _faults_count_from_us(peer: DataCopy, election: ElectionRecord | None) -> int:
+def _faults_count_from_us(peer: DataCopy, election: ElectionRecord) -> int:
     """Return the time of the earliest fault of a server that could explain its replacement."""
-    if election is not None and election.request is None:
+    if election.request is None:
         suspect = election.suspect
         if suspect is not None and suspect.node == peer.node.name:
             return max(suspect.since_us, peer.role_since_us)

@@ -46,7 +46,7 @@ class PeerSnapshot(NamedTuple):
     period: PrimaryPeriod | None  # the period that its data came from
     is_primary: bool  # it was running as a primary
     is_promotable: bool  # it was running as a replica, and its settings allow a promotion
-    fault: str  # how it had failed or was cut off; "" if it was healthy
+    fault: str  # how it had failed or was cut off; "" if it was healthy, or without an election
     replicaof: OperatorCommand | None  # the command that had made it a replica
 
 

@@ -273,9 +273,12 @@ class _Recorder(StoryBuilder):
         self._update_state(name, self._syncs.on_batch(name))
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
             self._sample_state(node, has_decided=bool(decisions))
-        # Without clients, data change so rarely that every change is recorded.
-        if triggers or journal.now_us >= self._next_data_us or not self._run.clients:
+        if triggers or journal.now_us >= self._next_data_us:
             self._sample_data()
+        elif not self._run.clients and name in self._run.nodes:
+            # Without clients, data change so rarely that every change is recorded.
+            for _, state in self._data.samples([self._run.nodes[name]]):
+                self._update_state(name, state)
 
     def _sample_state(self, node: SimNode, *, has_decided: bool) -> None:
         name = node.name
