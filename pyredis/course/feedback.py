@@ -32,6 +32,7 @@ _COUNTED: Final = {
     "answered": "completed operations",
     "unanswered": "unanswered operations",
 }
+_EVENTS: Final = {"+elected-leader": "elected leaders", "+promoted-slave": "promoted replicas"}
 
 
 def describe_failure(outcome: Outcome, clients: Iterable[SimClient]) -> str:
@@ -91,7 +92,10 @@ def _subject(condition: conditions.Condition, comparison: Comparison) -> str:
         case conditions.Count(counter):
             noun = _COUNTED.get(counter, counter.replace("-", " "))
             return f"number of {noun}{left_side.removeprefix(counter)}"
-        case conditions.CheckCount() | conditions.EventCount():
+        case conditions.EventCount(event=event, server=server):
+            noun = _EVENTS.get(event, f"{event} events")
+            return f"number of {noun}" + (f" of {server}" if server else "")
+        case conditions.CheckCount():
             return f"number of {left_side}"
         case _:
             return left_side

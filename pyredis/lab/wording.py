@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable
+from difflib import get_close_matches
+from typing import Final
 
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+
+_QUOTED_MAX: Final = 60  # characters of a user's word
 
 
 def duration(time_us: int) -> str:
@@ -31,3 +36,16 @@ def listed(names: Iterable[str]) -> str:
     if len(distinct) < 2:
         return "".join(distinct)
     return f"{', '.join(distinct[:-1])} and {distinct[-1]}"
+
+
+def named_slots(ranges: str) -> str:
+    """Name the slots in a text such as "0-0 7-9": "slot 0", or "slots 0 7-9"."""
+    ranges = re.sub(r"\b(\d+)-\1\b", r"\1", ranges)
+    return f"slot {ranges}" if ranges.isdecimal() else f"slots {ranges}"
+
+
+def unknown(word: str, noun: str, known: Collection[str]) -> str:
+    """Return the message for a word that is none of many: with the nearest one, or else all."""
+    nearest = get_close_matches(word[:_QUOTED_MAX].lower(), known, n=1, cutoff=0.7)
+    advice = f"did you mean {nearest[0]!r}?" if nearest else f"choose from {', '.join(known)}"
+    return f"{word[:_QUOTED_MAX]!r} is not {noun}; {advice}"

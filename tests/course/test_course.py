@@ -157,7 +157,11 @@ def test_the_check_finds_untrue_claims(old: str, new: str, problem: str) -> None
         ("n1.role ==", "n1.rank ==", "expected a fact such as n1.role, found 'n1.rank'"),
         ("n1.role ==", "n1.role is", "expected 'NODE.FACT OPERATOR VALUE'"),
         ("goal: expect", "goal:", "a goal must begin with expect"),
-        ("nodes n1 n2", "node n1 n2", "x/refused: in 'node n1 n2': expected one of title"),
+        (
+            "nodes n1 n2",
+            "node n1 n2",
+            "x/refused: in 'node n1 n2': 'node' is not a statement",
+        ),
         ("| reply write ==", "| reply writ ==", "expected the label of a reply"),
         ("scenario refused", "scenario refused without luck", "no safeguard 'luck'"),
         ("::ReplicationHistory", "::Mystery", "does not define 'Mystery'"),

@@ -99,8 +99,8 @@ def test_the_explanation_of_a_handoff_has_the_pause_and_the_hidden_copy() -> Non
     during, after = (
         "\n".join(explain(story, time_us)) for time_us in (handoff["time"], story["end"])
     )
-    assert "migrating 0-0 to b1; writes paused" in during
-    assert "importing 0-0 from a1; has a hidden copy of 1 key" in during
+    assert "migrating slot 0 to b1; writes paused" in during
+    assert "importing slot 0 from a1; has a hidden copy of 1 key" in during
     assert "writes paused" not in after
     assert "hidden" not in after
 

@@ -136,7 +136,7 @@ def test_there_are_at_most_twelve_commands(capsys: pytest.CaptureFixture[str]) -
     ("arguments", "message"),
     [
         (["run", "no-such-file"], "cannot read no-such-file"),
-        (["run", "wrong.txt"], "wrong.txt, line 1: expected one of title"),
+        (["run", "wrong.txt"], "wrong.txt, line 1: 'hello' is not a statement"),
         (["run", "latin.txt"], "latin.txt: line 2 is not valid UTF-8"),
         (["run", "."], f"cannot read .: {IS_FOLDER}"),
         (["run", ""], f"cannot read '': {IS_FOLDER}"),

@@ -131,10 +131,8 @@ def test_random_scenarios_round_trip(seed: int) -> None:
 @pytest.mark.parametrize(
     ("line", "message"),
     [
-        ("frobnicate", "line 3: expected one of title, nodes"),
         ("at 5 heal", "line 3: expected a time such as 5s, 200ms or 1.5m, found '5'"),
         ("at 5s", "expected an action, found 'the end of the line'"),
-        ("at 5s explode a", "expected an action (NODE: COMMAND, "),
         ("at 5s kill z", "expected one of a, b, found 'z'"),
         ("at 5s kill", "expected a node"),
         ("at 5s heal now", "expected the end of the line, found 'now'"),
@@ -234,6 +232,23 @@ def test_errors_name_the_line_and_what_was_expected(line: str, message: str) -> 
     last = 3 + line.count("\n")
     assert str(caught.value).startswith(f"some.txt, line {last}: expected ")
     assert message in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("frobnicate", "'frobnicate' is not a statement; choose from title, nodes"),
+        ("Sentinel s1", "'Sentinel' is not a statement; did you mean 'sentinels'?"),
+        ("at 5s explode a", "'explode' is not an action; choose from NODE: COMMAND, kill"),
+        ("at 5s kil a", "'kil' is not an action; did you mean 'kill'?"),
+        ("seed -1", "expected a seed from 0 to"),
+        ("without", "expected safeguards"),
+    ],
+)
+def test_a_mistyped_word_is_named_first(line: str, message: str) -> None:
+    with pytest.raises(ScenarioError) as caught:
+        parse_scenario(f"nodes a b\n{line}\n")
+    assert caught.value.problem.startswith(message)
 
 
 def test_the_events_of_conditions_are_those_that_are_logged() -> None:

@@ -153,7 +153,7 @@ def test_the_longest_outages_of_three_clients_are_shown() -> None:
     outages = [outage("w", 5), outage("w", 49, 0, 50, 901), outage("w", 6)]
     outages += [outage("x", 1), outage("y", 3), outage("z", 2)]
     assert lines(story(outages=outages))[1:-1] == [
-        "Outage: w had no service for 1.0 s from 0.000 s; also 2 shorter outages, 11 ms in all",
+        "Outage: w had no service for 1.0 s from 0.000 s; also 2 shorter outages, together 11 ms",
         "50 ms r: text",
         "901 ms s: text",
         "the rest p 49 ms",
@@ -163,6 +163,29 @@ def test_the_longest_outages_of_three_clients_are_shown() -> None:
         "2 ms p: text",
         "Outage: shorter ones also for x",
     ]
+
+
+PRIMARY = {"role": "primary", "status": "up", "primary": None}
+FOLLOWER = {"role": "replica", "status": "up", "primary": "a"}
+
+
+@pytest.mark.parametrize(
+    ("changes", "is_open"),
+    [
+        ([("a", PRIMARY), ("b", FOLLOWER), ("b", PRIMARY)], True),
+        ([("a", PRIMARY), ("b", FOLLOWER), ("a", {"status": "paused"}), ("b", PRIMARY)], True),
+        ([("a", PRIMARY), ("b", FOLLOWER), ("a", {"status": "down"}), ("b", PRIMARY)], False),
+        ([("a", PRIMARY), ("b", PRIMARY)], False),
+        ([("a", PRIMARY | {"slots": [[0, 5]]}), ("b", PRIMARY | {"slots": [[5, 9]]})], True),
+        ([("a", PRIMARY | {"slots": [[0, 4]]}), ("b", PRIMARY | {"slots": [[5, 9]]})], False),
+        ([("a", PRIMARY | {"log": []}), ("b", FOLLOWER), ("b", PRIMARY | {"log": []})], False),
+    ],
+)
+def test_two_primaries_of_the_same_data_leave_the_outcome_open(changes: Any, is_open: bool) -> None:
+    states = [{"time": 0, "node": node, "set": values} for node, values in changes]
+    total, *rest = lines(story(states=states))[2:]
+    assert total.endswith("so far") == is_open
+    assert [each.startswith("The outcome is open: a and b") for each in rest] == [True] * is_open
 
 
 def test_losses_and_unavailable_writes() -> None:

@@ -96,7 +96,7 @@ def events_of(lines: str, without: tuple[str, ...] = ()) -> list[str]:
     moving = case(lines)._replace(without=without)
     told = tell(moving)
     assert [*problems(moving, told)] == []
-    return re.findall(r" s  ([ab]1 .*) slots 5061", "\n".join(told.summary))
+    return re.findall(r" s  ([ab]1 .*) slot 5061", "\n".join(told.summary))
 
 
 @pytest.mark.slow

@@ -81,9 +81,9 @@ _SENTENCES: Final = {
     "VoteGranted": Sentence("voted for {candidate_id} in epoch {epoch}"),
     "VoteRefused": Sentence("refused to vote for {candidate_id} in epoch {epoch}: {reason:words}"),
     "ClaimWon": Sentence(
-        "assigned slots {slots} to {claimant_id} (config epoch {config_epoch}): {reason:words}"
+        "assigned {slots:slots} to {claimant_id} (config epoch {config_epoch}): {reason:words}"
     ),
-    "ClaimLost": Sentence("rejected the claim of {claimant_id} to slots {slots}: {reason:words}"),
+    "ClaimLost": Sentence("rejected the claim of {claimant_id} to {slots:slots}: {reason:words}"),
     "SlotImported": Sentence("finished importing slot {slot} from {source_id}"),
     "EpochCollisionResolved": Sentence(
         "took config epoch {new_epoch}, because {other_id} also had {old_epoch}"

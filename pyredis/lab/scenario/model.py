@@ -7,6 +7,7 @@ reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
+from typing import Final
 
 from pyredis.lab.clients.load import NEVER_US, Load
 from pyredis.lab.scenario.actions import Action
@@ -17,6 +18,7 @@ from pyredis.lab.scenario.scope import NodeDirective, ScenarioError
 from pyredis.lab.scenario.vocabulary import Deployment
 
 __all__ = [
+    "SEED_MAX",
     "Expectation",
     "NodeDirective",
     "RandomFaults",
@@ -25,6 +27,8 @@ __all__ = [
     "Step",
     "Trigger",
 ]
+
+SEED_MAX: Final = (1 << 64) - 1
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +102,9 @@ class Scenario:
     # parser has already replaced each machine by its nodes.
     machines: dict[str, str] = field(default_factory=dict, compare=False)
     triggers: tuple[Trigger, ...] = ()  # A simulation turns each into a step, or drops it.
+    # The defaults of ``--seed`` and ``--without``. A runner gets both from its caller.
+    seed: int = field(default=1, compare=False)
+    without: tuple[str, ...] = field(default=(), compare=False)
 
     @property
     def kind(self) -> Deployment:

@@ -20,9 +20,11 @@ from pyredis.lab.scenario.conditions import LabelledReply, parse_condition
 from pyredis.lab.scenario.faults import FAULT_KINDS
 from pyredis.lab.scenario.load_options import parse_load_options
 from pyredis.lab.scenario.model import (
+    SEED_MAX,
     Expectation,
     RandomFaults,
     Scenario,
+    ScenarioError,
     Step,
     Trigger,
 )
@@ -30,6 +32,7 @@ from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_
 from pyredis.lab.scenario.scope import Scope
 from pyredis.lab.scenario.settings import parse_config, parse_monitor, parse_set
 from pyredis.lab.scenario.tokenizer import Words, split_words
+from pyredis.lab.wording import unknown
 from pyredis.lab.world.world import US_PER_S
 from pyredis.protocol.nodes import SLOTS
 
@@ -67,6 +70,8 @@ class _Parser(Scope):
         self.expectations: list[Expectation] = []
         self.end_us: int | None = None
         self.view: list[str] = []
+        self.seed: int | None = None
+        self.without: list[str] = []
 
     def parse(self, text: str) -> Scenario:
         """Parse all lines and return the scenario. Raises ScenarioError."""
@@ -91,6 +96,8 @@ class _Parser(Scope):
             "always": self._always,
             "end": self._end,
             "view": self._view,
+            "seed": self._seed,
+            "without": self._without,
         }
         for number, line in enumerate(text.split("\n"), 1):
             self.line = number
@@ -103,7 +110,9 @@ class _Parser(Scope):
                 words = Words(found, self.fail)
                 name = words.next("a statement")
                 if name not in statements:
-                    self.fail("one of " + ", ".join(statements), name)
+                    raise ScenarioError(
+                        unknown(name, "a statement", statements), self.source, number
+                    )
                 statements[name](words)
                 words.end()
                 self._check_one_kind()
@@ -142,6 +151,8 @@ class _Parser(Scope):
             view=tuple(self.view),
             is_raft=self.is_raft,
             triggers=tuple(self.triggers),
+            seed=1 if self.seed is None else self.seed,
+            without=tuple(self.without),
         )
 
     def _last_activity_us(self) -> int:
@@ -192,6 +203,19 @@ class _Parser(Scope):
             if part not in VIEW_PARTS:
                 self.fail("one of " + ", ".join(VIEW_PARTS), part)
             self.view.append(part)
+
+    def _seed(self, words: Words) -> None:
+        if self.seed is not None:
+            self.fail("only one seed")
+        word = words.next("a seed")
+        if not re.fullmatch(r"[0-9]{1,20}", word) or int(word) > SEED_MAX:
+            self.fail(f"a seed from 0 to {SEED_MAX}", word)
+        self.seed = int(word)
+
+    def _without(self, words: Words) -> None:
+        if self.without:
+            self.fail("only one 'without' statement")
+        self.without = words.next("safeguards, such as majority,one-vote").split(",")
 
     def _raft(self, words: Words) -> None:
         """Parse a ``raft`` statement: the number of members, or their names."""

@@ -97,9 +97,11 @@ class VoteChecks:
             self._checkers.fail("candidacy", f"{node.name} votes for {candidate.name}, {detail}")
 
     def _name_of(self, sentinel_id: str) -> str:
-        """Return the name of the Sentinel with an ID, or the beginning of an unknown ID."""
+        """Return the name of the Sentinel with an ID, or else the ID. A real one is shortened."""
         voter = self._voters.get(sentinel_id)
-        return sentinel_id[:8] if voter is None else voter.name
+        if voter is not None:
+            return voter.name
+        return sentinel_id[:8] if sentinel_id.isalnum() else sentinel_id
 
 
 class _Ballot(NamedTuple):

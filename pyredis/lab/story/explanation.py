@@ -12,7 +12,7 @@ from pyredis.lab.checks.losses import seconds
 from pyredis.lab.story import summary
 from pyredis.lab.story.format import Event, State, Story
 from pyredis.lab.story.queries import causes, is_raft_member, last_decision, states_at
-from pyredis.lab.wording import counted, duration, listed
+from pyredis.lab.wording import counted, duration, listed, named_slots
 
 _RECENT_EVENTS_MAX: Final = 5
 _CHAIN_EVENTS_MAX: Final = 6  # of those that led to a decision
@@ -152,9 +152,9 @@ def _details(state: State) -> Iterator[str]:
     if slots := state.get("slots"):
         yield "slots " + " ".join("-".join(map(str, bounds)) for bounds in slots)
     for first, last, target in state.get("migrating", []):
-        yield f"migrating {first}-{last} to {target}"
+        yield f"migrating {named_slots(f'{first}-{last}')} to {target}"
     for first, last, source in state.get("importing", []):
-        yield f"importing {first}-{last} from {source}"
+        yield f"importing {named_slots(f'{first}-{last}')} from {source}"
     if (hidden_count := state.get("hidden_count")) is not None:
         yield f"has a hidden copy of {counted(hidden_count, 'key')}"
     if state.get("pauses_writes"):

@@ -324,6 +324,7 @@ LineKind = Literal[
     "reason",  # within the phase above it
     "loss-total",
     "loss",
+    "open",  # two primaries remain, so the losses are not final
     "unavailable",
     "cache",
     "guarantee",  # one that the history has, or that is undecided

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from itertools import combinations
+
 from pyredis.lab.story.format import Event, Outage, Phase, Reason, State, Story
 
 
@@ -17,6 +19,40 @@ def states_at(story: Story, time_us: int) -> dict[str, State]:
         if change["time"] <= time_us:
             states.setdefault(change["node"], {}).update(change["set"])
     return states
+
+
+def rival_primaries(story: Story) -> list[str]:
+    """Return the primaries that claim the same data as another one, at the end of a story.
+
+    A Raft group has none, since a leader that was replaced cannot acknowledge a write.
+    """
+    groups: dict[str, set[str]] = {}  # each node belongs with the first primary that it follows
+    followers = set()
+    states: dict[str, State] = {}
+    for change in story["states"]:
+        name = change["node"]
+        state = states.setdefault(name, {})
+        state.update(change["set"])
+        primary = state.get("primary")
+        if primary and state.get("role") == "replica" and name not in followers:
+            followers.add(name)
+            group = groups.get(name, {name}) | groups.get(primary, {primary})
+            groups |= dict.fromkeys(group, group)
+
+    def compete(one: str, other: str) -> bool:
+        if "slots" not in states[one]:
+            return other in groups.get(one, ())
+        ours, theirs = states[one]["slots"], states[other].get("slots", ())
+        return any(a <= d and c <= b for a, b in ours for c, d in theirs)
+
+    # The source of a handoff claims its slots a moment longer, but accepts no writes.
+    primaries = [
+        name
+        for name, state in states.items()
+        if state.get("role") == "primary" and state.get("status") != "down"
+        if not (is_raft_member(state) or state.get("pauses_writes"))
+    ]
+    return sorted({name for pair in combinations(primaries, 2) if compete(*pair) for name in pair})
 
 
 def is_raft_member(state: State) -> bool:

@@ -29,7 +29,7 @@ from pyredis.lab.story.format import (
 )
 from pyredis.lab.story.inference import is_suspicion
 from pyredis.lab.story.phases import SHORTEST_US
-from pyredis.lab.story.queries import length_us
+from pyredis.lab.story.queries import length_us, rival_primaries
 from pyredis.lab.story.similar import describe_group, group_similar
 from pyredis.lab.wording import counted, duration, listed
 
@@ -148,7 +148,8 @@ def _outage_lines(story: Story) -> Iterator[SummaryLine]:
         text = f"Outage: {outage_sentence(longest)}"
         if shorter:
             total = duration(sum(map(length_us, shorter)))
-            text += f"; also {counted(len(shorter), 'shorter outage')}, {total} in all"
+            together = ", together" if len(shorter) > 1 else " of"
+            text += f"; also {counted(len(shorter), 'shorter outage')}{together} {total}"
         yield _line("outage", text)
         yield from phase_lines(longest, _MINOR_SHARE)
     if omitted := clients[_CLIENTS_MAX:]:
@@ -214,7 +215,8 @@ def _reason_lines(phase: Phase) -> Iterator[SummaryLine]:
 
 def _loss_lines(story: Story) -> Iterator[SummaryLine]:
     """Yield the number of lost writes, the largest losses, and the unavailable writes."""
-    yield _line("loss-total", f"Lost: {_loss_total(story)}")
+    rivals = rival_primaries(story) if story["totals"]["acknowledged"] else []
+    yield _line("loss-total", f"Lost: {_loss_total(story, is_open=bool(rivals))}")
     losses = sorted(story["losses"], key=lambda loss: loss["count"], reverse=True)
     for loss in losses[:_LOSSES_MAX]:
         yield _line("loss", loss_sentence(loss), label=str(loss["count"]))
@@ -223,9 +225,12 @@ def _loss_lines(story: Story) -> Iterator[SummaryLine]:
     for unavailable in story["unavailable"]:
         writes = f"{counted(unavailable['count'], 'write')} of {unavailable['client']}"
         yield _line("unavailable", f"Unavailable: {writes}, held only by {unavailable['where']}")
+    if rivals:
+        claim = f"{listed(rivals)} are primaries of the same data"
+        yield _line("open", f"The outcome is open: {claim}, so writes may yet be lost")
 
 
-def _loss_total(story: Story) -> str:
+def _loss_total(story: Story, *, is_open: bool) -> str:
     totals = story["totals"]
     if not totals["losses_known"]:
         return "unknown, since no primary is reachable"
@@ -233,6 +238,8 @@ def _loss_total(story: Story) -> str:
         return "nothing to count, since no client has counted an acknowledged write"
     lost = sum(loss["count"] for loss in story["losses"])
     text = f"{lost or 'none'} of {counted(totals['acknowledged'], 'acknowledged write')}"
+    if is_open:
+        text += " so far"
     if totals["has_mix"]:
         text += "; the commands of a mix are not counted"
     return text

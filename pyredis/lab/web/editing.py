@@ -6,6 +6,7 @@ functions raise ScenarioError if the given text is invalid.
 
 from __future__ import annotations
 
+import math
 import re
 from itertools import count
 from typing import Final, NamedTuple
@@ -36,6 +37,9 @@ SIZES: Final = {
 
 _EXTENSION_US: Final = 10 * US_PER_S
 _TAIL_US: Final = 3 * US_PER_S  # a run is extended if less than this follows a new step
+# Sentinels wait about ten seconds before they demote an old primary that has come back.
+_RETURNS: Final = ("heal", "resume", "start")
+_RETURN_TAIL_US: Final = 15 * US_PER_S
 
 
 def new_group(kind: str, sizes: dict[str, int]) -> str:
@@ -66,7 +70,9 @@ def new_group(kind: str, sizes: dict[str, int]) -> str:
 
 def add_step(text: str, time_us: int, action: str) -> str:
     """Append ``at TIME ACTION``."""
-    return _with_tail(f"{text.rstrip()}\nat {_time(time_us)} {action}\n", time_us)
+    text = f"{text.rstrip()}\nat {_time(time_us)} {action}\n"
+    is_return = action.startswith(_RETURNS) and parse_scenario(text).sentinels
+    return _last_until(text, time_us + (_RETURN_TAIL_US if is_return else _TAIL_US))
 
 
 def add_client(text: str, time_us: int) -> str:
@@ -82,12 +88,12 @@ def add_client(text: str, time_us: int) -> str:
     at = min((step.line - 1 for step in scenario.steps), default=len(lines))
     rate = " rate 2" if scenario.is_raft else ""  # The log has a cell for each write.
     lines.insert(at, f"load {name} to {target}{rate} from {_time(time_us)}")
-    return _with_tail("\n".join([*lines, ""]), time_us)
+    return _last_until("\n".join([*lines, ""]), time_us + _TAIL_US)
 
 
-def extend(text: str) -> str:
-    """Make the run ten seconds longer."""
-    end = f"end {_time(parse_scenario(text).end_us + _EXTENSION_US)}"
+def extend(text: str, times: int = 1) -> str:
+    """Make the run ten seconds longer, or several times that."""
+    end = f"end {_time(parse_scenario(text).end_us + times * _EXTENSION_US)}"
     text, found = re.subn(r"(?m)^[ \t]*end[ \t]+[\w.]+", end, text)
     return text if found else f"{text.rstrip()}\n{end}\n"
 
@@ -98,12 +104,18 @@ def remove_expectations(text: str) -> str:
     return "\n".join(line for at, line in enumerate(text.split("\n"), 1) if at not in numbers)
 
 
+def remove_seed_and_without(text: str) -> str:
+    """Remove the lines ``seed`` and ``without``, for which the page has controls."""
+    return re.sub(r"(?m)^[ \t]*(seed|without)[ \t].*\n?", "", text)
+
+
 def _numbered(prefix: str, total: int) -> list[str]:
     return [f"{prefix}{number}" for number in range(1, total + 1)]
 
 
-def _with_tail(text: str, time_us: int) -> str:
-    return extend(text) if time_us + _TAIL_US > parse_scenario(text).end_us else text
+def _last_until(text: str, time_us: int) -> str:
+    missing_us = time_us - parse_scenario(text).end_us
+    return extend(text, math.ceil(missing_us / _EXTENSION_US)) if missing_us > 0 else text
 
 
 def _time(time_us: int) -> str:

@@ -6,11 +6,13 @@ import argparse
 import re
 from typing import TypeAlias
 
+from pyredis.lab.scenario.model import SEED_MAX
 from pyredis.lab.scenario.tokenizer import parse_time
 
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 
-_SEED_MAX = (1 << 64) - 1
+SEED_HELP = "the random seed (default: that of the scenario, or 1)"
+
 _SEEDS_MAX = 10_000_000
 
 
@@ -40,8 +42,8 @@ def add_without(parser: argparse.ArgumentParser) -> None:
 
 def seed_number(text: str) -> int:
     """Parse a seed: an unsigned 64-bit integer."""
-    if not re.fullmatch(r"\d{1,20}", text) or int(text) > _SEED_MAX:
-        raise argparse.ArgumentTypeError(f"expected a number up to {_SEED_MAX}")
+    if not re.fullmatch(r"\d{1,20}", text) or int(text) > SEED_MAX:
+        raise argparse.ArgumentTypeError(f"expected a number up to {SEED_MAX}")
     return int(text)
 
 

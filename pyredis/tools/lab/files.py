@@ -117,10 +117,15 @@ def make_runner(kind: Deployment, without: str | None) -> Runner:
     return runner
 
 
+def runner_for(scenario: Scenario, without: str | None) -> Runner:
+    """Return the runner of a scenario. The option ``without`` replaces the scenario's own line."""
+    return make_runner(scenario.kind, ",".join(scenario.without) if without is None else without)
+
+
 def prepare(options: argparse.Namespace, *settings: str) -> tuple[Scenario, Runner]:
     """Return the scenario that the command line names, with extra settings, and its runner."""
     _, scenario = read_scenario(options.file, [*options.set, *settings])
-    runner = make_runner(scenario.kind, options.without)
+    runner = runner_for(scenario, options.without)
     check_config(scenario, scenario.servers, runner.kind)
     return scenario, runner
 

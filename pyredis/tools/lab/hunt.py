@@ -32,6 +32,7 @@ from pyredis.lab.story.summary import summary_text
 from pyredis.lab.web.page import render_page
 from pyredis.lab.wording import counted
 from pyredis.tools.lab.arguments import (
+    SEED_HELP,
     Commands,
     LabError,
     add_changes,
@@ -78,7 +79,7 @@ def add_commands(commands: Commands) -> None:
         metavar="TIME",
         help=f"the time of the earliest fault (default: {show_time(START_US)})",
     )
-    hunt.add_argument("--seed", type=seed_number, help="the random seed (default: 1)")
+    hunt.add_argument("--seed", type=seed_number, help=SEED_HELP)
     hunt.add_argument(
         "--seeds", type=seed_count_or_range, metavar="N|A..B", help="add no faults; try these seeds"
     )
@@ -159,7 +160,7 @@ def _try_seeds(scenario: Scenario, runner: Runner, options: argparse.Namespace) 
 
 def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace) -> _Failing | None:
     """Search round by round, each with one more fault, and return the first run that fails."""
-    seed = 1 if options.seed is None else options.seed
+    seed = scenario.seed if options.seed is None else options.seed
     start_us = START_US if options.start_us is None else options.start_us
     kinds = options.faults or DEFAULT_FAULTS
     depth_max = options.depth or 2
@@ -210,7 +211,8 @@ def _show(scenario: Scenario, seed: int, runner: Runner, options: argparse.Names
     add_causes(recording, runner)
     echo(*outcome.lines(options.file), "", *summary_text(story), sep="\n")
     if options.output is not None:
-        write_file(options.output, f"{text}# Run it with --seed {seed}.\n".encode())
+        without = f"without {','.join(runner.disabled)}\n" if runner.disabled else ""
+        write_file(options.output, f"{text}seed {seed}\n{without}".encode())
     is_watched = sys.stdout.isatty() and not options.no_browser
     if options.html or is_watched:
         page = options.html or Path("hunt.html")

@@ -29,6 +29,7 @@ from pyredis.lab.story.wire import Decoder, readable
 from pyredis.lab.web.page import render_page
 from pyredis.lab.world.trace import Record, Trace
 from pyredis.tools.lab.arguments import (
+    SEED_HELP,
     Commands,
     LabError,
     add_changes,
@@ -39,9 +40,9 @@ from pyredis.tools.lab.arguments import (
 from pyredis.tools.lab.files import (
     find_experiment,
     load_story,
-    make_runner,
     prepare,
     read_scenario,
+    runner_for,
     set_statement,
     write_file,
 )
@@ -62,7 +63,7 @@ def add_commands(commands: Commands) -> None:
     explained.set_defaults(run=_explain)
     explained.add_argument("file", help="a scenario, or a story whose name ends in .json")
     explained.add_argument("--at", type=virtual_time, metavar="TIME", help="a moment, such as 6.5s")
-    explained.add_argument("--seed", type=seed_number, help="the random seed (default: 1)")
+    explained.add_argument("--seed", type=seed_number, help=SEED_HELP)
     explained.add_argument(
         "--all", action="store_true", help="also list the messages and the smaller decisions"
     )
@@ -72,7 +73,7 @@ def add_commands(commands: Commands) -> None:
 def _add_run(run: argparse.ArgumentParser) -> None:
     run.set_defaults(run=_run)
     run.add_argument("file", help="a scenario file, or the name of a built-in scenario")
-    run.add_argument("--seed", type=seed_number, default=1, help="the random seed (default: 1)")
+    run.add_argument("--seed", type=seed_number, help=SEED_HELP)
     run.add_argument("--story", type=Path, metavar="OUT", help="write the story to this JSON file")
     run.add_argument("--html", type=Path, metavar="OUT", help="write an interactive page")
     run.add_argument(
@@ -152,7 +153,11 @@ def _run_scenario(options: argparse.Namespace) -> int:
     _check_options(options)
     other_stories = [load_story(Path(options.compare))] if options.compare else []
     _, scenario = read_scenario(options.file, options.set)
-    runner = make_runner(scenario.kind, options.without)
+    runner = runner_for(scenario, options.without)
+    if options.seed is None:
+        options.seed = scenario.seed
+    if options.real and scenario.without:
+        echo("Real processes keep all safeguards, whatever the line 'without' says.")
     programs = _parse_programs(options.server, scenario)
     pyredis_servers = [name for name in scenario.servers if name not in programs]
     check_config(scenario, pyredis_servers, runner.kind)
@@ -293,7 +298,8 @@ def _explain(options: argparse.Namespace) -> int:
         story = load_story(Path(options.file))
     else:
         scenario, runner = prepare(options)
-        recording = record(scenario, 1 if options.seed is None else options.seed, runner)
+        seed = scenario.seed if options.seed is None else options.seed
+        recording = record(scenario, seed, runner)
         story = recording.story
         inquiry = Inquiry(recording, runner, _EXPLAIN_WORK_MAX)
         if options.at is not None and (decision := last_decision(story, options.at)):

@@ -17,10 +17,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pyredis.course.web.worker import Worker
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.web.api import Experiment, Json, RequestError, Sandbox
+from pyredis.lab.web.editing import remove_seed_and_without
 from pyredis.tools.checkout import LoadedSource, find_edits, report_interruption
-from pyredis.tools.lab.arguments import Commands, LabError, add_without, seed_number
-from pyredis.tools.lab.files import make_runner, read_scenario, write_file
+from pyredis.tools.lab.arguments import SEED_HELP, Commands, LabError, add_without, seed_number
+from pyredis.tools.lab.files import read_scenario, runner_for, write_file
 
 if TYPE_CHECKING:
     from pyredis.lab.web.server import Handler, WebServer
@@ -55,7 +57,7 @@ def _add_experiment(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "files", nargs="*", metavar="SCENARIO", help="scenarios to offer; the first one is opened"
     )
-    parser.add_argument("--seed", type=seed_number, default=1, help="the random seed (default: 1)")
+    parser.add_argument("--seed", type=seed_number, help=SEED_HELP)
     add_without(parser)
 
 
@@ -65,19 +67,21 @@ def _port(text: str) -> int:
     return int(text)
 
 
-def _sandbox(files: Sequence[str] = (), seed: int = 1, without: str | None = None) -> Sandbox:
+def _sandbox(
+    files: Sequence[str] = (), seed: int | None = None, without: str | None = None
+) -> Sandbox:
     """Return a sandbox that offers these scenarios. Raises LabError, ScenarioError."""
     from pyredis.course.exercises.isolation import Limits, isolated
     from pyredis.course.web.api import with_course
 
     read = [read_scenario(name) for name in files]
-    if read:
-        text, scenario = read[0]
-        kind = scenario.kind
-    else:
-        text = Sandbox().first.scenario
-        kind = "sentinels"
-    first = Experiment(text, seed, make_runner(kind, without).disabled)
+    usual = Sandbox().first.scenario
+    text, scenario = read[0] if read else (usual, parse_scenario(usual))
+    first = Experiment(
+        remove_seed_and_without(text),
+        scenario.seed if seed is None else seed,
+        runner_for(scenario, without).disabled,
+    )
     try:
         first.parse()
     except RequestError as error:

@@ -111,14 +111,16 @@ class SummaryChecker:
             rf" *{TIME}  (.+)": self._event,
             rf"Outage: (\w+) had no service for {DURATION} from {TIME}(?:, because of (.+?))?"
             rf"(?:, and still had none at {TIME})?"
-            rf"(?:; also (\d+) shorter outages?, {DURATION} in all)?": self._outage,
+            rf"(?:; also (\d+) shorter outage(?: of|s, together) {DURATION})?": self._outage,
             rf" *{DURATION}  (\w+)(?:: until (.+))?": self._phase,
             rf" *for {DURATION} from {TIME}, (\w+) (.+)": self._reason,
             r" *the rest  (.+)": self._minor_phases,
             r"Outage: shorter ones also for (.+)": self._other_outages,
             rf"Outage: none(?: of 200 ms or more; the longest was {DURATION})?"
             rf"(?:; the load ended at {TIME}, before '(.+)')?": self._no_outage,
-            r"Lost: (\w+) of (\d+) acknowledged writes?(?:; the commands of a mix .*)?": self._lost,
+            r"Lost: (\w+) of (\d+) acknowledged writes?(?: so far)?"
+            r"(?:; the commands of a mix .*)?": self._lost,
+            r"The outcome is open: (.+) are primaries of the same data, .*": self._open,
             r"Lost: nothing to count, .*": lambda: self._lost("none", "0"),
             rf" *(\d+)  of (\w+), acknowledged by (\w+) (?:at|from) {TIME}(?: to {TIME})?"
             r"(?:, and copied to ([^;]+))?(?:; lost because of (.+))?": self._loss,
@@ -308,6 +310,11 @@ class SummaryChecker:
         done = sum(each.status == "ok" and each.f != "read" for each in operations)
         counted = sum(client in recording for client, _ in self._writes)
         yield from self._require(done == counted, f"the history has {done} writes, not {counted}")
+
+    def _open(self, names: str) -> Iterator[str]:
+        primaries = self._primaries  # The line on the losses has determined them.
+        is_right = set(re.split(", | and ", names)) <= set(primaries)
+        yield from self._require(is_right, f"the primaries are {primaries}")
 
     def _loss(self, count: str, client: str, node: str, first: str, *rest: str) -> Iterator[str]:
         last, copies, causes = rest

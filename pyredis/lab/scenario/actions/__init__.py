@@ -27,10 +27,12 @@ from pyredis.lab.scenario.actions.host import HostAction
 from pyredis.lab.scenario.actions.network import Cut, NetworkAction
 from pyredis.lab.scenario.actions.operator import Command, OperatorAction, PauseActor, ResumeActor
 from pyredis.lab.scenario.actions.process import ProcessAction
+from pyredis.lab.scenario.scope import ScenarioError
 from pyredis.lab.scenario.tokenizer import Words
+from pyredis.lab.wording import unknown
 
 if TYPE_CHECKING:
-    from pyredis.lab.scenario.scope import Scope
+    from pyredis.lab.scenario.scope import ScenarioError, Scope
 
 Action = ProcessAction | NetworkAction | DiskAction | HostAction | OperatorAction | ClusterAction
 
@@ -63,8 +65,9 @@ def parse_actions(scope: Scope, words: Words) -> list[Action]:
 
 def _type_of(scope: Scope, verb: str) -> type[Action]:
     if verb not in BY_VERB or not BY_VERB[verb].is_available(scope):
-        verbs = ", ".join(name for name, each in BY_VERB.items() if each.is_available(scope))
-        scope.fail(f"an action (NODE: COMMAND, {verbs})", verb)
+        verbs = [name for name, each in BY_VERB.items() if each.is_available(scope)]
+        problem = unknown(verb, "an action", ["NODE: COMMAND", *verbs])
+        raise ScenarioError(problem, scope.source, scope.line)
     return BY_VERB[verb]
 
 

@@ -171,5 +171,5 @@ def parse_slots(scope: Scope, words: Words) -> range:
 
 
 def show_slots(slots: range) -> str:
-    """Format a range of slots as ``0-99``."""
-    return f"{slots[0]}-{slots[-1]}"
+    """Format a range of slots as ``0-99``, or a single one as ``0``."""
+    return f"{slots[0]}-{slots[-1]}" if len(slots) > 1 else str(slots[0])
