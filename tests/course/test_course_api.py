@@ -35,7 +35,7 @@ def ask(type_: str, sandbox: Sandbox | None = None, **values: Any) -> Any:
 
 def test_the_catalog_has_markup_as_text_and_only_safe_links(own: Path) -> None:
     catalog = ask("course")
-    assert [len(each) for each in catalog.values()] == [20, 19, 27]
+    assert [len(catalog[kind]) for kind in ("lesson", "pitfall", "exercise")] == [20, 19, 27]
     assert str(CATALOG.parent.parent) not in json.dumps(catalog)  # a site is public
     ((tag, _, content),) = catalog["lesson"][-1]["blocks"][0]["markdown"]
     assert tag == "p"
@@ -99,7 +99,7 @@ def test_a_grade_advances_by_one_run_and_abandoned_ones_are_closed() -> None:
     [
         ("grade", {"name": str(CATALOG / "vote-rule.toml")}, "no valid name"),
         ("grade", {"name": "nothing"}, "unknown exercise"),
-        ("grade", {"text": "#" * 20_001}, "at most 20,000 characters"),
+        ("grade", {"text": "#" * 100_001}, "at most 100,000 characters"),
         ("experiment", {"number": "x.md"}, "no valid number"),
         ("experiment", {"number": 0}, "there is no lesson"),
         ("experiment", {"kind": "../lesson"}, "no valid kind"),

@@ -79,7 +79,7 @@ def course(browser: Any) -> Iterator[Open]:
         yield open_page
 
 
-def test_a_whole_lesson_is_taken_and_remembered(course: Open) -> None:
+def test_the_answers_in_a_lesson_are_judged_and_remembered(course: Open) -> None:
     page = course("#course")
     page.get_by_role("link", name="The commit rule").first.press("Enter")
     advance_to(page, "question")
@@ -102,10 +102,13 @@ def test_a_whole_lesson_is_taken_and_remembered(course: Open) -> None:
     page.reload()
     assert "Right predictions: 1 of 2." in page.inner_text(".end")
     page.get_by_role("link", name="All lessons").click()
-    assert page.inner_text(".entries .done strong") == "The commit rule done"
-    page.click(".entries .done a")
+    assert page.inner_text(".entries .begun strong") == "The commit rule begun"
+    page.click(".entries .begun a")
     click(page, "Start again")
     assert page.inner_text(".count").startswith("1 of")
+    page.reload()
+    click(page, "Restore my earlier answers")
+    assert "Right predictions: 1 of 2." in page.inner_text(".end")
 
 
 def test_a_task_unfolds_its_scenario_and_judges_each_attempt(course: Open) -> None:

@@ -14,7 +14,7 @@ from tests.course.exercises.clients import CORRECT
 from tests.lab.pages import advance_to, click, grade, link, looks, watch
 from tests.lab.samples import OWN, PAIR
 from tests.soak.site_stories import differences
-from tests.support.browser import choose, serve_directory, wait_for_run, watched_page
+from tests.support.browser import choose, fail_once, serve_directory, wait_for_run, watched_page
 
 pytestmark = pytest.mark.needs("chromium", "npm")
 
@@ -89,6 +89,17 @@ def test_damaged_files_get_one_message(browser: Any, url: str, damage: str) -> N
         page.route("**/start.json", lambda route: route.fulfill(body=body))
         page.goto(url)
         assert "damaged" in page.locator("body > .problem:only-child").inner_text()
+
+
+def test_a_request_that_fails_once_is_no_damage(browser: Any, url: str) -> None:
+    with watched_page(browser, url) as page:
+        for file in ("course.json", "course/course.js"):
+            page.goto("about:blank")
+            fail_once(page, f"**/{file}")
+            page.goto(f"{url}#course")
+            assert "could not be loaded" in page.get_by_role("alert").inner_text()
+            click(page, "Try again")
+            page.wait_for_selector(".entries")
 
 
 def test_a_runtime_that_does_not_load_gets_one_message(browser: Any, url: str) -> None:

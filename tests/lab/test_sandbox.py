@@ -197,7 +197,11 @@ def test_hostile_links_get_one_message(sandbox: Open) -> None:
 def test_a_page_without_the_token_gets_one_message(browser: Any) -> None:
     with serve_sandbox(Sandbox()) as server, browser.new_page() as page:
         page.goto(server.url.partition("?")[0])
-        assert page.locator(".problem").inner_text().startswith("Open the address")
+        assert page.get_by_role("alert").inner_text().startswith("Open the address")
+        page.goto(server.url.partition("?")[0] + link(PAIR))
+        page.reload()
+        assert page.inner_text(".problem pre") == PAIR
+        assert "paste the link" in page.inner_text(".problem")
 
 
 def test_a_raft_group_is_built_and_broken_by_clicking(sandbox: Open) -> None:

@@ -14,6 +14,13 @@ from typing import Any
 from pyredis.lab.web.api import Sandbox
 from pyredis.lab.web.server import WebServer
 
+PHONE = {"viewport": {"width": 390, "height": 844}, "has_touch": True, "is_mobile": True}
+_BUSY = "status of 503"
+# What Chromium does if cookies are blocked.
+BLOCK_STORAGE = """for (const name of ["localStorage", "sessionStorage"]) {
+  Object.defineProperty(window, name, { get() { throw new DOMException("", "SecurityError"); } });
+}"""
+
 
 @contextlib.contextmanager
 def chromium() -> Iterator[Any]:
@@ -25,12 +32,15 @@ def chromium() -> Iterator[Any]:
 
 
 @contextlib.contextmanager
-def watched_page(browser: Any, origin: str) -> Iterator[Any]:
-    """Provide a page. A console message or a request outside ``origin`` fails at the end."""
-    context = browser.new_context(viewport={"width": 1280, "height": 720})
+def watched_page(browser: Any, origin: str, **options: Any) -> Iterator[Any]:
+    """Provide a page. A console message or a request outside ``origin`` fails at the end.
+
+    ``options`` are those of Playwright's context. Call ``fail_once`` for a request that may fail.
+    """
+    context = browser.new_context(**{"viewport": {"width": 1280, "height": 720}, **options})
     problems: list[object] = []
     allowed = (origin, f"blob:{origin}", "data:")
-    context.on("console", lambda message: problems.append(message.text))
+    context.on("console", lambda each: _BUSY in each.text or problems.append(each.text))
     context.on("weberror", lambda error: problems.append(error.error))
     context.on("request", lambda sent: sent.url.startswith(allowed) or problems.append(sent.url))
     context.set_default_timeout(60_000)
@@ -67,6 +77,11 @@ def serve_directory(directory: Path) -> Iterator[str]:
             yield f"http://127.0.0.1:{server.server_port}/{directory.name}/"
         finally:
             server.shutdown()
+
+
+def fail_once(page: Any, pattern: str) -> None:
+    """Let the next request for an address fail, as behind a server that is busy."""
+    page.route(pattern, lambda route: route.fulfill(status=503, body="Busy"), times=1)
 
 
 def choose(page: Any, node: str, label: str) -> None:

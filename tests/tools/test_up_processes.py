@@ -346,7 +346,7 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
         page.wait_for_selector("button.rule:has-text('failover.py')")
         assert not problems
         assert pyredis_up("stop") == 0
-        page.wait_for_selector(".disconnected:has-text('does not answer')")
+        page.wait_for_selector(".disconnected:has-text('The group has stopped')")
         assert page.is_visible(".causes")
 
 

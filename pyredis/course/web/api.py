@@ -1,7 +1,8 @@
 """The requests of the course's page. They extend ``lab/web/api.py``, and follow its conventions.
 
     type          other keys                        response
-    course                                          lesson, pitfall, exercise: see ``catalog.py``
+    course                                          lesson, pitfall, exercise: see ``catalog.py``;
+                                                    answer_max, in characters
     experiment    kind, number, name, answers       story, scenes, values, verdicts, experiment,
                                                     differences
     attempt       kind, number, block, text         is_solved, problem, story
@@ -33,7 +34,7 @@ from pyredis.course.exercises.model import Exercise, ExerciseError, Predict
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.web.api import Json, RequestError, Sandbox, field
 
-_TEXT_MAX: Final = 20_000
+_TEXT_MAX: Final = 100_000
 _TASK_LINES_MAX: Final = 20
 _RUNS_KEPT: Final = 2  # the page asks for a run again to have an answer judged
 _GRADES_KEPT: Final = 3  # unfinished ones, each of which may have an idle process
@@ -67,7 +68,7 @@ def _catalog(request: Json) -> Json:
     # A site has this response as a file, and lacks the Markdown parser.
     from pyredis.course.web.catalog import catalog
 
-    return catalog()
+    return {**catalog(), "answer_max": _TEXT_MAX}
 
 
 def _document(request: Json) -> Document:

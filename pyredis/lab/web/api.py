@@ -55,6 +55,7 @@ _HOSTS_MAX: Final = 30
 _STEPS_MAX: Final = 2000
 _END_MAX_US: Final = 600 * US_PER_S
 _RUNS_KEPT: Final = 3
+_INVALID_SEED: Final = "The seed must be a number of at most 15 digits."
 _LUA_COMMANDS: Final = ("EVAL", "FCALL", "FUNCTION", "SCRIPT")
 
 
@@ -72,7 +73,7 @@ class Experiment(NamedTuple):
     def parse(self) -> Scenario:
         """Return the scenario if the sandbox can run it. Raises ScenarioError or RequestError."""
         if not 0 <= self.seed <= SEED_MAX:
-            raise RequestError("The seed must be a number of at most 15 digits.")
+            raise RequestError(_INVALID_SEED)
         scenario = parse_scenario(self.scenario)
         _check_limits(scenario)
         kind = KINDS[scenario.kind]
@@ -260,6 +261,8 @@ def field(request: Json, name: str, kind: type[T]) -> T:
 
 def _experiment(request: Json) -> Experiment:
     without = tuple(map(str, field(request, "without", list)))
+    if isinstance(request.get("seed"), str):  # The page sends what it cannot read as a number.
+        raise RequestError(_INVALID_SEED)
     return Experiment(_text(request), field(request, "seed", int), without)
 
 

@@ -220,8 +220,9 @@ function clientCard(run, name, state, time) {
   const acks = run.story.acks?.filter((each) => each.client === name);
   const times = acks?.flatMap((each) => each.times);
   // The count is that of the servers' last sample, so that it matches their streams.
+  // At the end it is that of the summary.
   const sampled = run.samples[lastAtMost(run.samples, time)];
-  const until = time - sampled < IDLE_US ? sampled : time;
+  const until = time - sampled < IDLE_US && time < run.story.end ? sampled : time;
   const done = times?.filter((each) => each <= until).length;
   const isRefused = error?.time >= outage?.from;
   // A client that is refused has reached a server, which need not be the one that served it last.
@@ -393,6 +394,7 @@ function dataCard(run, name, state, time) {
         state.hidden_keys?.includes(key),
       ]),
     keyCount: keyCount(state),
+    hasLedger: Object.keys(state.writes ?? {}).length > 0,
     lines: [
       hiddenLine(state) ?? moveEndLine(run, name, time),
       openSlots("migrating", state.migrating),
@@ -489,6 +491,7 @@ function memberCard(run, name, state, time) {
     tag: isWrong ? "two leaders!" : isReplaced ? "replaced, and unaware" : undefined,
     keys: run.shows("keys") && (state.keys ?? []),
     keyCount: keyCount(state),
+    hasLedger: Object.keys(state.writes ?? {}).length > 0,
     lines: [
       run.shows("epochs") && {
         text: `term ${epoch}`,

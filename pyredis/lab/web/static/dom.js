@@ -1,20 +1,84 @@
 // Element construction and text formatting. Strings always become text nodes, never markup.
 
+const handlers = new WeakMap(); // of each element, by the type of event
+
 function build(create, selector, attributes, children) {
   const [tag, ...classes] = selector.split(".");
   const element = create(tag);
+  handlers.set(element, new Map());
   for (const [name, value] of Object.entries(attributes)) {
-    if (name.startsWith("on")) element.addEventListener(name.slice(2), value);
+    if (name.startsWith("on")) listen(element, name.slice(2), value);
     else if (value !== undefined && value !== null) element.setAttribute(name, value);
   }
   element.classList.add(...classes);
   return fill(element, children);
 }
 
+function listen(element, type, handler) {
+  handlers.get(element).set(type, handler);
+  element.addEventListener(type, dispatch);
+}
+
+function dispatch(event) {
+  handlers.get(event.currentTarget).get(event.type)?.(event);
+}
+
 /** Replace the children of an element. Arrays are flattened and falsy children are skipped. */
 export function fill(element, ...children) {
   element.replaceChildren(...children.flat(Infinity).filter(Boolean));
   return element;
+}
+
+/**
+ * Give an element the same content as `fill` does, but keep the elements that have a counterpart.
+ * So the focus, a selection, and whatever the user has opened all stay.
+ */
+export function patch(element, ...children) {
+  const wanted = [...fill(document.createElement("div"), children).childNodes];
+  const kindOf = (node) => `${node.nodeName} ${node.className} ${node.dataset?.id}`;
+  const surplus = new Map(); // by kind: how many more old nodes than wanted ones are left
+  const tally = (node, change) =>
+    surplus.set(kindOf(node), (surplus.get(kindOf(node)) ?? 0) + change);
+  for (const node of element.childNodes) tally(node, 1);
+  for (const node of wanted) tally(node, -1);
+  let old = element.firstChild;
+  const drop = () => {
+    const dropped = old;
+    old = old.nextSibling;
+    tally(dropped, -1);
+    dropped.remove();
+  };
+  for (const node of wanted) {
+    while (old && kindOf(old) !== kindOf(node) && surplus.get(kindOf(old)) > 0) drop();
+    if (old && kindOf(old) === kindOf(node)) {
+      assimilate(old, node);
+      old = old.nextSibling;
+    } else {
+      tally(node, 1);
+      element.insertBefore(node, old);
+    }
+  }
+  while (old) drop();
+  return element;
+}
+
+/** Make a node equal to another one of its kind, except that it stays open if it is. */
+function assimilate(node, model) {
+  if (node instanceof Text) {
+    if (node.data !== model.data) node.data = model.data;
+    return;
+  }
+  for (const name of new Set([...node.getAttributeNames(), ...model.getAttributeNames()])) {
+    const value = model.getAttribute(name);
+    if (name === "open" || value === node.getAttribute(name)) continue;
+    if (name === "style")
+      node.style.cssText = model.style.cssText; // The policy forbids the attribute.
+    else if (value === null) node.removeAttribute(name);
+    else node.setAttribute(name, value);
+  }
+  handlers.set(node, new Map());
+  for (const [type, handler] of handlers.get(model)) listen(node, type, handler);
+  patch(node, [...model.childNodes]);
 }
 
 /** Create an HTML element, such as `html("button.tab", { onclick }, "Why?")`. */

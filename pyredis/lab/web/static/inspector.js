@@ -1,6 +1,6 @@
 // The inspector: the story in words, the causes of an event, and the reasons for waiting.
 
-import { clock, counted, duration, fill, html } from "./dom.js";
+import { clock, counted, duration, fill, html, patch } from "./dom.js";
 
 const TABS = { story: "Story", why: "Why?", whyNot: "Why not?", scenario: "Scenario" };
 const KEY_EVENTS = 6; // of a chain, which are shown with the steps that caused it
@@ -34,21 +34,17 @@ export class Inspector {
     const event = view.event ?? run.lastMajorEvent(view.time);
     const [subject, content] = {
       story: [null, () => this.#story(run)],
-      why: [event, () => this.#why(run, event)],
-      whyNot: [view, () => this.#whyNot(run, view)],
+      why: [event?.id, () => this.#why(run, event)],
+      whyNot: [view.node, () => this.#whyNot(run, view)],
       scenario: [null, () => listing(run.story.scenario, 1)],
     }[view.tab];
-    // Rebuilding a panel loses its focus and scroll position, so do it only for new content.
-    const shown = [run, view.tab, subject];
-    if (shown.some((part, index) => part !== this.shown?.[index])) {
+    const { shown } = this;
+    if (view.tab !== shown?.tab || subject !== shown.subject) {
       const hadFocus = this.panel.contains(document.activeElement);
-      // A later version of the same story keeps the scroll position.
-      const isRefreshed = run !== this.shown?.[0] && view.tab === this.shown?.[1];
-      const scrollTop = isRefreshed ? this.panel.scrollTop : 0;
-      fill(this.panel, content()).scrollTop = scrollTop;
+      fill(this.panel, content()).scrollTop = 0;
       if (hadFocus) this.panel.focus();
-      this.shown = shown;
-    }
+    } else if (run !== shown.run || view.tab === "whyNot") patch(this.panel, content());
+    this.shown = { run, tab: view.tab, subject };
     for (const item of this.panel.querySelectorAll("button.event")) {
       const isCurrent = Number(item.dataset.id) === event?.id;
       if (isCurrent && item.ariaCurrent === "false") this.#scrollTo(item);
@@ -65,6 +61,7 @@ export class Inspector {
 
   #story(run) {
     const { summary, outages, losses, unavailable, heartbeats } = run.story;
+    const line = (wanted) => summary.find(({ kind }) => kind === wanted)?.text;
     const longest = outages.toSorted(longestFirst);
     // A story without a summary is not complete yet.
     const hasWriters = run.names("client").length > 0 && !run.story.unmeasured;
@@ -74,7 +71,8 @@ export class Inspector {
       isMeasured && !outages.length && html("p.figure", {}, html("strong", {}, "No"), " outage"),
       longest.length > 2 && html("p.note", {}, `The timeline shows all ${longest.length} outages.`),
       losses.map(loss),
-      isMeasured && !losses.length && html("p.note", {}, "No write was lost."),
+      isMeasured && line("loss-total") && html("p.note", {}, `${line("loss-total")}.`),
+      isMeasured && line("open") && html("p.alert", {}, `${line("open")}.`),
       unavailable.map(({ client, count, where }) =>
         html("p", {}, `Unavailable but not lost: ${count} of ${client}'s writes (${where}).`),
       ),
@@ -270,7 +268,10 @@ function checklist(run, answer) {
 function table(values) {
   const show = (value) => {
     if (Array.isArray(value)) return value.map(show).join(", ") || "none";
-    return typeof value === "string" ? value : JSON.stringify(value);
+    if (value === null) return "none";
+    if (typeof value !== "object") return `${value}`;
+    const fields = Object.entries(value).map(([name, each]) => `${name} ${show(each)}`);
+    return `(${fields.join(", ")})`;
   };
   const rows = Object.entries(values).map(([name, value]) =>
     html("div", {}, html("dt", {}, name), html("dd", {}, show(value))),
@@ -292,8 +293,8 @@ function source(run, event, before = EXCERPT_LINES) {
     listing(found.text, found.line, event.line),
   );
   const name = html("code", {}, `${event.function}()`);
-  const button = html("button.rule", {}, name, ` in ${event.file.split("/").at(-1)}`);
-  button.popoverTargetElement = whole;
+  const onclick = ({ currentTarget }) => currentTarget.nextElementSibling.showPopover();
+  const button = html("button.rule", { onclick }, name, ` in ${event.file.split("/").at(-1)}`);
   const excerpt = lines.map((line) => line.slice(indent)).join("\n");
   return [button, whole, listing(excerpt, first, event.line)];
 }

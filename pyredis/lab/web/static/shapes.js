@@ -176,7 +176,7 @@ function tally({ names, needed }) {
 }
 
 /** Draw a server's keys as chips, and count those that do not fit. */
-function chips({ keys, keyCount }, y, width) {
+function chips({ keys, keyCount, hasLedger }, y, width) {
   let x = PAD;
   const drawn = [];
   for (const [key, value, lease, isHidden] of keys) {
@@ -199,7 +199,8 @@ function chips({ keys, keyCount }, y, width) {
     x += size + 12;
   }
   const rest = keyCount - drawn.length;
-  const note = drawn.length ? rest && `+${rest}` : rest ? counted(rest, "key") : "no keys";
+  const none = hasLedger ? "only a ledger" : "no keys";
+  const note = drawn.length ? rest && `+${rest}` : rest ? counted(rest, "key") : none;
   return [drawn, note && part(drawn.length ? undefined : "keys", text("quiet", x, y + 16, note))];
 }
 

@@ -175,7 +175,17 @@ export class Stage {
     const button = this.onNode && {
       role: "button",
       tabindex: 0,
-      onpointerdown: () => this.onNode(name),
+      // A mouse acts when it is pressed, since playing replaces the card before the click ends.
+      // A finger may be beginning to scroll, and its click would hit whatever has opened under it.
+      onpointerdown: ({ pointerType }) => {
+        if (pointerType === "mouse") this.onNode(name);
+        else this.touched = name;
+      },
+      onpointercancel: () => (this.touched = undefined),
+      onclick: () => {
+        if (this.touched === name) this.onNode(name);
+        this.touched = undefined;
+      },
       onkeydown: ({ key }) => key === "Enter" && this.onNode(name),
     };
     const description = [`${name}: ${card.role}`, ...card.lines.map((line) => line.text), card.tag];
@@ -230,10 +240,12 @@ export class Stage {
     const isApart = (a, b) => !sides.some((side) => side.includes(a) && side.includes(b));
     const hasArrow = (a, b) => cards.get(a)?.target === b || cards.get(b)?.target === a;
     const cuts = blocked.filter(([a, b]) => a < b && isCut(a, b));
-    const borders = cuts.map(([a, b]) => layout.border(a, b)).filter(Boolean);
-    const unseen = cuts.filter(
-      ([a, b]) => !isApart(a, b) && !layout.border(a, b) && !hasArrow(a, b),
-    );
+    // A wall would also seem to separate the nodes behind it, so a single link gets a cross instead.
+    const borders = cuts
+      .filter(([a, b]) => isApart(a, b))
+      .map(([a, b]) => layout.border(a, b))
+      .filter(Boolean);
+    const unseen = cuts.filter(([a, b]) => !isApart(a, b) && !hasArrow(a, b));
     const directed = [
       ...blocked.filter(([a, b]) => !isCut(a, b)),
       ...slow.filter(([a, b]) => !routes.has(`${a},${b}`)),
@@ -246,7 +258,7 @@ export class Stage {
         ([name, card]) => card.target && this.#link(name, card, isCut, isApart, drawn),
       ),
       this.#untagged(unseen, cards, cutTag).map(([a, b]) =>
-        this.#cutLink("mutual", layout.route(a, b, 0, SHIFTS.fault)),
+        this.#cutLink("mutual", layout.route(a, b, MESSAGE_LENGTH, SHIFTS.fault)),
       ),
       drawn.map(([from, to, delay]) => {
         // The two directions between members share an arc, and so can share a label.
@@ -277,8 +289,7 @@ export class Stage {
       x: from.x + ((to.x - from.x) * step) / 20,
       y: from.y + ((to.y - from.y) * step) / 20,
     }));
-    const label = sides.length > 1 ? "partition" : "link cut";
-    this.labels.push({ look: "wall", label, points, isOptional: true });
+    this.labels.push({ look: "wall", label: "partition", points, isOptional: true });
     return [
       sides.slice(1).map((side) => svg("path.region", { d: side.map(tile).join("") })),
       svg("path.bricks", { d }),

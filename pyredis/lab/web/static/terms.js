@@ -8,7 +8,8 @@ const TERMS = {
   primary: "The one server that accepts writes. It sends each of them on to its replicas.",
   replica: "A server that keeps a copy of the primary's data. It may be a little behind.",
   acknowledged: "The server has replied that it has made the write. It may have the only copy.",
-  write: "A command that changes data. The cells under a server show the writes that it has.",
+  write: "A command that changes data. Only a primary accepts it, and sends it on to its replicas.",
+  ledger: "The key in which a client of the lab records each of its writes.",
   follows: "This replica gets its writes from that primary, and has not noticed any failure.",
   "syncs with": "This replica has asked its primary for the missing writes, or for all the data.",
   "no link": "This replica has no working connection to its primary, and keeps trying.",
@@ -41,8 +42,12 @@ const TERMS = {
 const MARGIN = 8;
 
 export class Glossary {
-  /** Watch the texts below `root`. `ownTerms(element)` returns those of the element's story. */
-  constructor(root, ownTerms) {
+  /**
+   * Watch the texts below `root`. `ownTerms(element)` returns those of the element's story. A finger
+   * cannot hover, so with `takesTaps` a tap on a term only shows its definition, even on a card.
+   */
+  constructor(root, ownTerms, takesTaps = true) {
+    this.takesTaps = takesTaps;
     this.ownTerms = ownTerms;
     this.own = null; // the story's terms, from which `terms` and `pattern` were made
     this.terms = TERMS;
@@ -106,8 +111,9 @@ export class Glossary {
       this.tip.remove();
       return;
     }
-    // A finger cannot hover, so a tap on a term shows its definition instead of selecting the card.
-    if (event.type === "pointerdown" && event.pointerType === "touch") event.stopPropagation();
+    if (this.takesTaps && event.type === "pointerdown" && event.pointerType === "touch") {
+      event.stopPropagation();
+    }
     const entry = (word) => [html("dt", {}, word), html("dd", {}, this.terms[word])];
     const words = this.#termsIn(term.textContent, this.ownTerms(term));
     document.body.append(fill(this.tip, words.map(entry)));

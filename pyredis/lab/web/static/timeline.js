@@ -1,6 +1,18 @@
 // The timeline: a lane for each node, below a ruler of the whole run.
 
-import { clamp, clock, duration, fill, fit, html, svg, textWidth, zoom } from "./dom.js";
+import {
+  clamp,
+  clock,
+  count,
+  counted,
+  duration,
+  fill,
+  fit,
+  html,
+  svg,
+  textWidth,
+  zoom,
+} from "./dom.js";
 import { appearance, roleName, sentence } from "./run.js";
 
 const TEXT = 13;
@@ -43,6 +55,19 @@ function stepLabels(events) {
   const names = brief.map((step) => step.split(" ").at(-1));
   const short = [brief, names].map((parts) => [...new Set(parts)].join("; "));
   return [whole, ...short, ...(steps.length > 1 ? [`${steps.length} steps`] : [])];
+}
+
+/** Join a client's losses of consecutive writes, which differ only in the servers that had them. */
+function joined(losses) {
+  const spans = [];
+  for (const { count, from, until, ranges } of losses) {
+    const before = spans.at(-1);
+    const last = ranges.at(-1)?.[1];
+    if (before && before.last + 1 === ranges[0]?.[0]) {
+      Object.assign(before, { count: before.count + count, until, last });
+    } else spans.push({ count, from, until, last });
+  }
+  return spans;
 }
 
 export class Timeline {
@@ -185,11 +210,17 @@ export class Timeline {
     let bands;
     if (node.type === "client") {
       const phases = run.story.outages.filter((o) => o.client === name).flatMap((o) => o.phases);
-      const writes = run.story.losses.filter((w) => w.client === name);
+      const losses = joined(run.story.losses.filter((loss) => loss.client === name));
+      const total = losses.reduce((sum, loss) => sum + loss.count, 0);
+      const lost = (loss) => {
+        const share = loss.count < total ? `${count(loss.count)} of ` : "";
+        const texts = [counted(total, "write"), count(total)].map((all) => `${share}${all} lost`);
+        return band("lost", loss, ...texts, "lost");
+      };
       bands = [
         band("client", { from: 0, until: run.story.end }),
         phases.map((p) => band("outage", p, `${p.name} ${duration(p.until - p.from)}`, p.name)),
-        writes.map((w) => band("lost", w, `${w.count} writes lost`, `${w.count} lost`, "lost")),
+        losses.map(lost),
       ];
     } else if (node.type === "sentinel") {
       const spans = run.spans(name, (state) => sentinelStatus(node, state));

@@ -5,7 +5,7 @@
 
 import { Axis } from "./axis.js";
 import { Diagram } from "./diagram.js";
-import { clamp, clock, counted, duration, fill, html, svg, tagged } from "./dom.js";
+import { clamp, clock, counted, duration, fill, html, patch, svg, tagged } from "./dom.js";
 import { capture, svgFile } from "./export.js";
 import { Operations } from "./history.js";
 import { Inspector } from "./inspector.js";
@@ -47,7 +47,10 @@ const HELP = [
   ["Moving shapes", "Raft's messages: labels are requests, ✓ and ✕ replies, and dots heartbeats"],
   ["Red cells", "framed: on one server only; struck out: discarded. Click for the two histories"],
   ["Arrows", "writes and replication; dashed if interrupted, amber for a message"],
-  ["✕, held, +1 s", "a link is cut, as by a wall; one direction is blocked; one direction is slow"],
+  [
+    "✕, held, +1 s",
+    "a link is cut in both directions; one direction is blocked; one direction is slow",
+  ],
 ];
 
 const icon = (name) => svg("svg.icon", { viewBox: "0 0 16 16" }, svg("path", { d: ICONS[name] }));
@@ -56,11 +59,13 @@ export class Viewer {
   /**
    * `onNode(name)`, if given, replaces opening the inspector when a node is clicked. The element
    * `tools` is placed in the header. `link(moment)` returns the address of a `moment()`.
+   * `onDraw()` is called after each change of the view.
    * @param {HTMLElement} root
    * @param {{ onNode?: (name: string) => void, tools?: HTMLElement,
-   *   link?: (moment: string) => string }} [options]
+   *   link?: (moment: string) => string, onDraw?: () => void }} [options]
    */
-  constructor(root, { onNode, tools, link } = {}) {
+  constructor(root, { onNode, tools, link, onDraw } = {}) {
+    this.onDraw = onDraw;
     this.link = link;
     this.tools = tools;
     this.root = root;
@@ -80,10 +85,11 @@ export class Viewer {
   show(stories) {
     const [run, other] = this.#load(stories);
     const event = run.highlight();
-    this.glossary ??= new Glossary(this.root, (element) => {
+    const termsOf = (element) => {
       const pane = this.panes.find((each) => each.element.contains(element));
       return (pane ?? this.view).run.story.terms;
-    });
+    };
+    this.glossary ??= new Glossary(this.root, termsOf, !this.onNode);
     this.view = {
       run,
       event,
@@ -159,6 +165,12 @@ export class Viewer {
     const times = differences.filter(Boolean).map((event) => event.time);
     this.difference = times.length ? Math.min(...times) : undefined;
     return this.runs;
+  }
+
+  /** Whether Escape has something to clear or to close. */
+  get hasSelection() {
+    const { node, observer, presenting } = this.view;
+    return !!(node || observer || presenting || this.element.querySelector(":popover-open"));
   }
 
   /** Change the view and redraw it. */
@@ -337,8 +349,10 @@ export class Viewer {
       toggle.setAttribute("aria-pressed", view[toggle.dataset.toggle]);
     }
     this.playButton.querySelector("path").setAttribute("d", ICONS[view.playing ? "pause" : "play"]);
-    this.observers.value = view.observer ?? "";
+    // Setting the same value would move the highlight in an open list.
+    if (this.observers.value !== (view.observer ?? "")) this.observers.value = view.observer ?? "";
     this.inspector.draw(view.run, view);
+    this.onDraw?.();
   }
 
   /** Write the one sentence about the moment, and below it what the scenario does next. */
@@ -356,7 +370,7 @@ export class Viewer {
       .filter((e) => next && e.time === next.time && isNext(e))
       .map(sentence);
     pane.text = (since || "") + text;
-    fill(
+    patch(
       caption,
       html("p", {}, since && html("span.time", {}, since), this.glossary.marked(text, run)),
       next &&
@@ -563,6 +577,8 @@ export class Viewer {
 // A simulation that is still being computed has neither its hash nor a summary yet.
 const isSimulated = ({ trace, source, summary }) => !!trace || (!!source && !summary.length);
 
+const isOpen = ({ summary }) => summary.some(({ kind }) => kind === "open");
+
 function chips(story) {
   const { seed, without, passed, summary } = story;
   const isLive = !story.trace && !story.source;
@@ -578,23 +594,26 @@ function chips(story) {
 }
 
 /** Return the harm that a run has done to its clients, which is the first thing to know about it. */
-function harms({ outages, losses, history }) {
+function harms(story) {
+  const { outages, losses, history } = story;
   const longest = Math.max(0, ...outages.map((outage) => outage.until - outage.from));
   const lost = losses.reduce((sum, loss) => sum + loss.count, 0);
   const parts = [
     lost && `${counted(lost, "write")} lost`,
+    isOpen(story) && "outcome open",
     longest && `${duration(longest)} outage`,
     history?.holds === false && history.verdicts[0].answer,
   ].filter(Boolean);
   return parts.length > 0 && html("span.chip.harm", {}, parts.join(", "));
 }
 
-function totals({ outages, losses }) {
+function totals(story) {
+  const { outages, losses } = story;
   const longest = Math.max(0, ...outages.map((outage) => outage.until - outage.from));
   const lost = losses.reduce((sum, loss) => sum + loss.count, 0);
   return [
     html("span.chip", {}, longest ? `longest outage ${duration(longest)}` : "no outage"),
-    html("span.chip", {}, `lost writes: ${lost}`),
+    html("span.chip", {}, `lost writes: ${lost}${isOpen(story) ? " so far" : ""}`),
   ];
 }
 

@@ -4,7 +4,8 @@ const DELAY = "300ms";
 
 /**
  * Return the groups of a node's menu. An item is { label, action }. If the action contains "…",
- * the user chooses a second node for that place, and `question` asks for it.
+ * the user chooses a second node for that place, and `question` asks for it. If it must be of
+ * one `type`, the item has that too.
  */
 export function actionsOn(run, name, time) {
   const { type } = run.nodes.get(name);
@@ -36,8 +37,10 @@ export function actionsOn(run, name, time) {
       isReplica &&
       item("Promote", `${name}: REPLICAOF NO ONE`),
     kind === "replication" &&
-      type === "data" &&
-      item("Follow…", `${name}: REPLICAOF …`, `Which node is to be the primary of ${name}?`),
+      type === "data" && {
+        ...item("Follow…", `${name}: REPLICAOF …`, `Which server is to be the primary of ${name}?`),
+        type,
+      },
   ];
   return [process, network, operator].map((items) => (items || []).filter(Boolean));
 }

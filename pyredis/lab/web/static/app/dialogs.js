@@ -1,7 +1,8 @@
 // The sandbox's modal dialogs: a new group, sharing, and the question before a link is run.
 
 import { fill, html } from "../dom.js";
-import { commandLine, download, FILE_NAME, toLink } from "./link.js";
+import { download } from "./controls.js";
+import { COMMAND, FILE_NAME, toFile, toLink } from "./link.js";
 
 const KINDS = {
   sentinels: ["Sentinel", "Sentinels watch a primary, and elect one of them to replace it."],
@@ -87,6 +88,8 @@ export function askToRun({ scenario, seed, without }) {
   return ask("This link contains a scenario", content, "Run this scenario", false);
 }
 
+export const save = (experiment) => download(FILE_NAME, toFile(experiment));
+
 export function share(experiment) {
   const row = (label, value) => {
     const input = html("input", { readonly: "", "aria-label": label, value });
@@ -102,7 +105,7 @@ export function share(experiment) {
     return html("div.copy", {}, input, html("button.control", { onclick }, "Copy"));
   };
   const isLocal = ["127.0.0.1", "localhost"].includes(location.hostname);
-  const save = html("button.rule", { onclick: () => download(experiment) }, FILE_NAME);
+  const file = html("button.rule", { onclick: () => save(experiment) }, FILE_NAME);
   ask("Share this experiment", [
     html("h2", {}, "As a link"),
     row("Link", toLink(experiment)),
@@ -113,9 +116,9 @@ export function share(experiment) {
       isLocal && "On another machine, paste it anywhere into a sandbox's page.",
     ),
     html("h2", {}, "In a terminal"),
-    html("p", {}, "Save ", save, ", and run it in the simulator or on real processes:"),
-    row("Command", commandLine(experiment)),
-    row("Command for real processes", `${commandLine({ ...experiment, without: [] })} --real`),
+    html("p", {}, "Save ", file, ", and run it in the simulator or on real processes:"),
+    row("Command", COMMAND),
+    row("Command for real processes", `${COMMAND} --real`),
     experiment.without.length > 0 && html("p.note", {}, "Real processes keep all safeguards."),
   ]);
 }

@@ -4,19 +4,21 @@ import { fill, html } from "../dom.js";
 
 export class Editor {
   /**
-   * `onRun()` is called for Ctrl+Enter, and `onInput()` after each change by the user.
-   * `color(text)` returns the content of each line.
+   * `onRun()` is called for Ctrl+Enter, and `onInput(isReplacement)` after each change by the user.
+   * A replacement has removed a selection. `color(text)` returns the content of each line.
    */
   constructor(onRun, onInput, { label = "Scenario", color = colorScenario } = {}) {
+    let isReplacement = false;
     this.color = color;
     this.lines = html("pre", { "aria-hidden": true });
     this.input = html("textarea", {
       "aria-label": label,
       spellcheck: false,
       autocapitalize: "off",
+      onbeforeinput: () => (isReplacement = this.input.selectionStart < this.input.selectionEnd),
       oninput: () => {
         this.mark();
-        onInput();
+        onInput(isReplacement);
       },
       onkeydown: ({ key, ctrlKey, metaKey }) => key === "Enter" && (ctrlKey || metaKey) && onRun(),
     });

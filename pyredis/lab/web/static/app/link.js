@@ -1,6 +1,8 @@
-// An experiment as the fragment of a link, and as a file with its command line.
+// An experiment as the fragment of a link, and as a file.
 //
 // Browsers do not send a fragment to the server. It is plain text, so it cannot hide anything.
+
+import { tabStore } from "./store.js";
 
 const FRAGMENT_MAX = 60_000;
 
@@ -27,17 +29,39 @@ export function fromFragment(fragment) {
   return { scenario, seed: Number(seed), without: without ? without.split(",") : [] };
 }
 
-export const FILE_NAME = "scenario.txt";
-
-export function commandLine({ seed, without }) {
-  const option = without.length ? ` --without ${without}` : "";
-  return `pyredis lab run ${FILE_NAME} --seed ${seed}${option}`;
+/** Leave the course for the sandbox. This is not a stranger's link, so it needs no confirmation. */
+export function openInSandbox(experiment) {
+  const fragment = toFragment(experiment);
+  tabStore.set("pyredis-sandbox/trusted", fragment);
+  location.hash = fragment;
 }
 
-/** Offer the scenario as a file. A comment records the seed and the safeguards. */
-export function download(experiment) {
-  const text = experiment.scenario.replace(/^# pyredis lab run .*\n/, "");
-  const url = URL.createObjectURL(new Blob([`# ${commandLine(experiment)}\n${text}`]));
-  Object.assign(document.createElement("a"), { href: url, download: FILE_NAME }).click();
-  setTimeout(() => URL.revokeObjectURL(url), 60_000);
+/** Return whether `openInSandbox` has led to this address. It counts once. */
+export function isTrusted(fragment) {
+  const trusted = tabStore.get("pyredis-sandbox/trusted");
+  tabStore.set("pyredis-sandbox/trusted", null);
+  return fragment === trusted;
+}
+
+export const FILE_NAME = "scenario.txt";
+export const COMMAND = `pyredis lab run ${FILE_NAME}`;
+
+/** Return the text of a file that repeats an experiment's run. */
+export function toFile(experiment) {
+  const { scenario, seed, without } = fromFile(experiment);
+  const off = without.length ? `without ${without}\n` : "";
+  return `${scenario.replace(/\n?$/, "\n")}seed ${seed}\n${off}`;
+}
+
+/** Return an experiment in which the lines `seed` and `without` have moved out of the text. */
+export function fromFile({ scenario, seed, without }) {
+  const take = (pattern, use) => {
+    const found = scenario.match(pattern);
+    if (!found) return;
+    use(found[1]);
+    scenario = scenario.replace(pattern, "");
+  };
+  take(/^[ \t]*seed[ \t]+(\d{1,15})[ \t]*(?: #.*)?$\n?/m, (word) => (seed = Number(word)));
+  take(/^[ \t]*without[ \t]+([a-z,-]+)[ \t]*(?: #.*)?$\n?/m, (word) => (without = word.split(",")));
+  return { scenario, seed, without };
 }

@@ -3,6 +3,7 @@
 import { clamp, fill, html } from "../dom.js";
 
 const GAP = 8;
+const HEIGHT_MIN = 120;
 
 export class Menu {
   constructor() {
@@ -36,11 +37,18 @@ export class Menu {
     );
     this.anchor = anchor;
     element.hidden = false;
-    const { left, right, top } = anchor().getBoundingClientRect();
+    element.style.maxHeight = "";
+    const { left, right, top, bottom } = anchor().getBoundingClientRect();
     const { offsetWidth: width, offsetHeight: height } = element;
     const x = right + width + 2 * GAP < innerWidth ? right + GAP : left - width - GAP;
-    element.style.left = `${Math.max(GAP, x)}px`;
-    element.style.top = `${clamp(top - GAP, GAP, innerHeight - height - GAP)}px`;
+    // Without room at its sides, it avoids the card too: a second tap must not choose an item.
+    const y = x >= GAP ? top - GAP : bottom + GAP;
+    const isAbove = x < GAP && y + height > innerHeight && top > innerHeight - bottom;
+    const room = x >= GAP ? innerHeight : isAbove ? top : innerHeight - bottom;
+    const shown = Math.min(height, Math.max(room - 2 * GAP, HEIGHT_MIN));
+    element.style.maxHeight = `${shown}px`;
+    element.style.left = `${clamp(x < GAP ? left : x, GAP, innerWidth - width - GAP)}px`;
+    element.style.top = `${clamp(isAbove ? top - GAP - shown : y, GAP, innerHeight - shown - GAP)}px`;
     // The key or the pointer that opens the menu must neither activate nor defocus an item.
     setTimeout(() => element.querySelector("button").focus());
   }

@@ -1,17 +1,23 @@
 // The sandbox: it turns clicks into lines of a scenario, has that run, and shows the story.
 //
-// All its state is a history of experiments (see api.py). After a change it first asks for the
-// story up to the cursor, which is quick, then for the rest, and last for the causes.
+// The sidebar shows a draft of an experiment (see api.py), and the viewer the last one that has run.
+// After a change it first asks for the story up to the cursor, which is quick, then for the rest,
+// and last for the causes.
 
 import { clock, fill, html } from "../dom.js";
 import { Viewer } from "../viewer.js";
 import { actionsOn, stepTime } from "./actions.js";
 import { findCauses } from "./causes.js";
-import { askForGroup, askToRun, share } from "./dialogs.js";
-import { download, fromFragment, toFragment, toLink } from "./link.js";
+import { control, showProblem } from "./controls.js";
+import { askForGroup, askToRun, save, share } from "./dialogs.js";
+import { Draft } from "./draft.js";
+import { fromFile, fromFragment, isTrusted, toFragment, toLink } from "./link.js";
 import { Menu } from "./menu.js";
-import { control, Sidebar } from "./sidebar.js";
+import { Sidebar } from "./sidebar.js";
+import { store, tabStore } from "./store.js";
 
+const OFFERED = "pyredis-sandbox/offered"; // the fragment of the server's first experiment
+const SHOWN = "pyredis-sandbox/shown"; // the experiment that this tab has run last
 const FORMED_US = 5e6; // by then a new group has synchronized, and its nodes know each other
 const FIRST_WRITE_US = 2e5; // by then a new client has connected
 const RESULTS_KEPT = 12;
@@ -23,51 +29,70 @@ export async function startSandbox(request, open) {
   try {
     catalog = await open();
   } catch ({ message }) {
-    return fill(document.body, html("p.problem", { role: "alert" }, message));
+    return showProblem(message, sharedScenario());
   }
   try {
     await new Sandbox(request, catalog).start();
   } catch {
-    const message = "The story in this page is damaged. Create the page again with pyredis lab.";
-    fill(document.body, html("p.problem", { role: "alert" }, message));
+    showProblem("The story in this page is damaged. Create the page again with pyredis lab.");
   }
 }
+
+/** Return what the link in the address contains, and how to run it in another sandbox. */
+function sharedScenario() {
+  const scenario = new URLSearchParams(location.hash.slice(1)).get("scenario");
+  const advice =
+    "This link contains a scenario. To run it, start pyredis lab serve, open the address that " +
+    "it prints, and paste the link anywhere into that page.";
+  return scenario && [html("p", {}, advice), html("pre.quoted", { tabindex: 0 }, scenario)];
+}
+
+/** Return a click handler that ignores the second click of a double click. */
+const once = (action) => (click) => click.detail < 2 && action();
 
 class Sandbox {
   constructor(request, catalog) {
     this.request = request;
     this.catalog = catalog;
-    this.history = [];
-    this.position = -1;
+    this.draft = new Draft("sandbox", catalog.experiment);
+    this.shown = undefined; // the experiment in the viewer
     this.results = new Map(); // of recent experiments, so that undoing needs no run
     this.job = 0; // counts runs; a run stops when a later one starts
     this.edits = Promise.resolve();
     this.menu = new Menu();
-    this.sidebar = new Sidebar(catalog, {
-      run: () => this.run(this.sidebar.experiment),
+    this.sidebar = new Sidebar(catalog, this.draft, {
+      run: () => this.run(),
       load: (experiment) => this.load(experiment),
       newGroup: () => this.#newGroup(),
       undo: () => this.#travel(-1),
       redo: () => this.#travel(1),
-      save: () => download(this.history[this.position]),
-      share: () => share(this.history[this.position]),
+      save: () => save(this.draft.value),
+      share: () => this.#share(),
     });
     const tools = html(
       "div.row.tools",
       {},
-      control("Add a client", () => this.#addClient(), {
-        onpointerenter: () => this.#prepareClient(),
-        onfocus: () => this.#prepareClient(),
-      }),
-      control("Heal", () => this.act("heal"), { title: "End all partitions and delays" }),
+      control(
+        "Add a client",
+        once(() => this.#addClient()),
+        {
+          onpointerenter: () => this.#prepareClient(),
+          onfocus: () => this.#prepareClient(),
+        },
+      ),
+      control(
+        "Heal",
+        once(() => this.act("heal")),
+        { title: "End all partitions and delays" },
+      ),
       control("+10 s", () => this.#edit({ type: "extend" }), { title: "Run ten seconds longer" }),
       html("a.control", { href: "#course", title: "Lessons, pitfalls and exercises" }, "Course"),
     );
     const main = html("div.workspace");
-    const link = (moment) => toLink(this.history[this.position], moment);
+    const link = (moment) => toLink(this.shown, moment);
     this.viewer = new Viewer(main, { onNode: (name) => this.#onNode(name), tools, link });
     this.progress = html("progress", { max: 1, hidden: "", "aria-label": "Simulation" });
-    this.question = html("p.question", { role: "status", hidden: "" });
+    this.question = html("div.question", { role: "status", hidden: "" });
     const parts = [this.sidebar.element, main, this.progress, this.question, this.menu.element];
     this.element = html("div.sandbox", {}, parts);
     fill(document.body, this.element);
@@ -76,33 +101,62 @@ class Sandbox {
     addEventListener("paste", (event) => this.#onPaste(event));
   }
 
-  /** Show the first experiment, and offer the one in the address. */
+  /** Show the draft, and offer the experiment in the address. */
   async start() {
-    const { experiment, result } = this.catalog;
+    const { experiment: offered, result } = this.catalog;
     const fragment = location.hash;
+    const last = tabStore.get(SHOWN);
+    // A draft gives way only to a scenario that the server has not offered before.
+    if (store.get(OFFERED) !== toFragment(offered)) this.sidebar.replace(offered);
+    store.set(OFFERED, toFragment(offered));
+    if (result) this.results.set(toFragment(offered), result);
+    if (isTrusted(fragment)) return this.load(fromFragment(fragment));
+    // After a reload, the address has this tab's own experiment.
+    const isForeign = fragment && fragment !== (last && toFragment(last));
     if (result) {
-      this.#remember(experiment);
-      this.#open(result);
-    } else await this.load(experiment);
-    // After a reload, the address has this tab's own experiment, which needs no confirmation.
-    if (fragment && fragment === sessionStorage.getItem("own")) this.load(fromFragment(fragment));
-    else if (fragment) this.#offer(fragment);
-    else if (result) this.#prepare().then(() => this.#explain());
+      this.shown = offered;
+      this.#open(result); // Python has not started yet.
+    }
+    // A site starts Python only when the user has decided about the link.
+    if (isForeign && result) return (await this.#offer(fragment)) || this.#resume(last ?? offered);
+    await this.#resume(last ?? offered);
+    if (isForeign) await this.#offer(fragment);
+  }
+
+  /** Open the run of the draft. If that has an error, open that of `fallback` beside the message. */
+  async #resume(fallback) {
+    const experiment = fromFile(this.draft.value);
+    await this.#work(async (simulate) => {
+      const open = async (each) => {
+        const result = await simulate(each);
+        this.shown = each;
+        this.#open(result);
+      };
+      try {
+        await open(experiment);
+      } catch (error) {
+        if (error.cause) await open(fallback).catch(() => {});
+        throw error;
+      }
+    });
   }
 
   /** Run an unrelated experiment, and open it at its most interesting moment. */
   async load(experiment) {
-    this.sidebar.experiment = experiment;
+    this.sidebar.replace(fromFile(experiment));
+    const { value } = this.draft;
     await this.#work(async (simulate) => {
-      const result = await simulate(experiment);
-      this.#remember(experiment);
+      const result = await simulate(value);
+      this.#remember(value);
       this.#open(result);
     });
   }
 
-  /** Run a variant of the current experiment. `onShown()` may move the cursor, up to `time`. */
-  async run(experiment, time = this.viewer.view?.time, onShown) {
-    if (!this.viewer.view) return this.load(experiment);
+  /** Run the draft as a variant of what is shown. `onShown()` may move the cursor, up to `time`. */
+  async run(time = this.viewer.view?.time, onShown) {
+    if (!this.viewer.view) return this.load(this.draft.value);
+    this.sidebar.replace(fromFile(this.draft.value));
+    const experiment = this.draft.value;
     await this.#work(async (simulate) => {
       const first = await simulate(experiment, time);
       this.#remember(experiment);
@@ -133,7 +187,7 @@ class Sandbox {
   /** A new host changes the whole run, so begin to simulate it before the user clicks the button. */
   async #prepareClient() {
     const { view } = this.viewer;
-    const experiment = this.history[this.position];
+    const experiment = this.shown;
     const time = stepTime(view.run, view.time);
     const change = { type: "add-client", time, scenario: experiment.scenario };
     const changed = await this.request(change).catch(() => null); // the click will report it
@@ -144,10 +198,12 @@ class Sandbox {
   #edit(change, time, onShown) {
     this.edits = this.edits.then(async () => {
       try {
-        const before = this.sidebar.experiment;
+        const before = this.draft.value;
         const { scenario } = await this.request({ ...change, scenario: before.scenario });
-        this.sidebar.experiment = { ...before, scenario };
-        this.run(this.sidebar.experiment, time, () => {
+        // What was typed meanwhile must not be overwritten.
+        if (this.draft.value.scenario !== before.scenario) return this.#edit(change, time, onShown);
+        this.sidebar.replace({ ...this.draft.value, scenario });
+        this.run(time, () => {
           const old = before.scenario.split("\n");
           const added = scenario.split("\n").findLastIndex((line) => line && !old.includes(line));
           this.sidebar.editor.mark(added + 1, "added");
@@ -203,7 +259,7 @@ class Sandbox {
   /** Have the causes in the current run found, and show them. The next run cancels that. */
   async #explain() {
     const { job } = this;
-    const experiment = this.history[this.position];
+    const experiment = this.shown;
     const result = this.results.get(toFragment(experiment));
     if (result?.isExplained || !this.viewer.view.run.firstStep) return;
     const story = await findCauses(this.request, experiment, () => job === this.job);
@@ -219,7 +275,7 @@ class Sandbox {
   }
 
   /** Have a simulation wait just before the cursor, so that a click there is answered quickly. */
-  async #prepare(experiment = this.history[this.position], time = this.viewer.view.time) {
+  async #prepare(experiment = this.shown, time = this.viewer.view.time) {
     const until = Math.max(0, time - 1);
     const body = (this.preparing = { type: "prepare", ...experiment, until });
     const { job } = this;
@@ -229,7 +285,7 @@ class Sandbox {
       }
     } catch (error) {
       // The error of an experiment that was only anticipated is reported when it is run.
-      if (job === this.job && experiment === this.history[this.position]) this.#report(error);
+      if (job === this.job && experiment === this.shown) this.#report(error);
     }
   }
 
@@ -270,7 +326,6 @@ class Sandbox {
     const line = response?.line ?? 0;
     sidebar.notify("alert", html("p", {}, message));
     sidebar.showSafeguards(this.viewer.view?.run.story.kind);
-    sidebar.undo.disabled = this.position < 0;
     if (line) sidebar.showTab("Scenario");
     sidebar.editor.mark(line, "wrong");
   }
@@ -278,45 +333,37 @@ class Sandbox {
   // History and links
 
   #remember(experiment) {
-    const fragment = toFragment(experiment);
-    const isFirst = this.position < 0;
-    if (isFirst || fragment !== toFragment(this.history[this.position])) {
-      this.history.splice(++this.position, Infinity, experiment);
-    }
-    if (!isFirst) {
-      history.replaceState(null, "", fragment);
-      sessionStorage.setItem("own", fragment);
-    }
-    // The user may have gone on typing meanwhile.
-    if (isFirst || fragment === toFragment(this.sidebar.experiment)) {
-      this.sidebar.experiment = experiment;
-    }
-    this.sidebar.undo.disabled = this.position === 0;
-    this.sidebar.redo.disabled = this.position === this.history.length - 1;
+    this.shown = experiment;
+    tabStore.set(SHOWN, experiment);
+    history.replaceState(null, "", toFragment(experiment));
   }
 
   #travel(direction) {
-    // The first thing to undo is a text that has not been run, or that could not be run.
-    const current = this.history[this.position];
-    const isChanged = current && toFragment(this.sidebar.experiment) !== toFragment(current);
-    const position = this.position + (isChanged && direction < 0 ? 0 : direction);
-    const experiment = this.history[position];
-    if (!experiment) return;
-    this.position = position;
-    this.sidebar.experiment = experiment;
-    this.run(experiment);
+    if (!this.draft.has(direction)) return;
+    this.draft.travel(direction);
+    // A version that has not been run may have lines that a run would move out of it.
+    if (toFragment(fromFile(this.draft.value)) === toFragment(this.draft.value)) this.run();
+    else this.sidebar.showDraft();
   }
 
+  /** Run the experiment of a link, if the user agrees. Returns whether it has an answer to show. */
   async #offer(fragment) {
-    if (!fragment) return;
+    if (!fragment) return false;
     try {
       const experiment = fromFragment(fragment);
-      if (!(await askToRun(experiment))) return;
+      if (!(await askToRun(experiment))) return false;
       await this.load(experiment);
       this.viewer.restore(fragment);
     } catch (error) {
       this.#report(error);
     }
+    return true;
+  }
+
+  #share() {
+    const experiment = fromFile(this.draft.value);
+    if (typeof experiment.seed === "number") share(experiment);
+    else this.run(); // A link needs a valid seed, and the run says what that is.
   }
 
   #onPaste(event) {
@@ -331,6 +378,9 @@ class Sandbox {
   #onNode(name) {
     const { run, time } = this.viewer.view;
     const { pending } = this;
+    if (pending?.type && run.nodes.get(name).type !== pending.type) {
+      return this.#ask(pending, `${name} is not a server with data. `);
+    }
     this.#ask(undefined);
     if (pending) {
       if (name !== pending.name) this.act(pending.action.replace("…", name));
@@ -353,11 +403,12 @@ class Sandbox {
   }
 
   /** Wait for a click on the second node of an action, or stop waiting. */
-  #ask(pending) {
+  #ask(pending, objection = "") {
     this.pending = pending;
     this.question.hidden = !pending;
     this.element.classList.toggle("choosing", !!pending);
-    if (pending) fill(this.question, pending.question, html("span", {}, " Esc cancels."));
+    const cancel = control("Cancel", () => this.#ask(undefined), { title: "Esc" });
+    if (pending) fill(this.question, html("span", {}, objection, pending.question), cancel);
   }
 
   #onKey(event) {

@@ -1,21 +1,20 @@
 // The pane on the left: tabs with the scenario and the safeguards, messages, and file commands.
 
 import { fill, html } from "../dom.js";
+import { chooser, control, NOT_KEPT } from "./controls.js";
 import { Editor } from "./editor.js";
-
-export const control = (label, onclick, attributes = {}) =>
-  html("button.control", { onclick, ...attributes }, label);
 
 export class Sidebar {
   /**
-   * `catalog` is the response to "open". `on` has the callbacks `run()`, `load(experiment)`,
-   * `newGroup()`, `undo()`, `redo()`, `save()` and `share()`.
+   * `catalog` is the response to "open". The controls show the experiment in `draft`, which may not
+   * have been run. `on` has the callbacks `run()`, `load(experiment)`, `newGroup()`, `undo()`,
+   * `redo()`, `save()` and `share()`.
    */
-  constructor(catalog, on) {
+  constructor(catalog, draft, on) {
     this.catalog = catalog;
+    this.draft = draft;
     this.on = on;
-    this.without = [];
-    this.editor = new Editor(on.run, () => this.runButton.classList.add("main"));
+    this.editor = new Editor(on.run, (isReplacement) => this.#onInput(isReplacement));
     this.tabs = html("div.tabs", { role: "tablist" });
     this.panels = html("div.panels");
     this.safeguards = html("div.panel.safeguards");
@@ -23,7 +22,9 @@ export class Sidebar {
     this.addTab("Safeguards", this.safeguards);
     this.showTab("Scenario");
     this.message = html("div.notice", { role: "status" });
-    this.seed = html("input", { inputmode: "numeric", size: 4, onchange: on.run });
+    const oninput = () => this.#onInput(false);
+    this.seed = html("input", { inputmode: "numeric", size: 4, oninput, onchange: on.run });
+    this.unkept = html("p.unkept", { hidden: "" }, NOT_KEPT);
     this.undo = control("Undo", on.undo, { title: "Ctrl+Z" });
     this.redo = control("Redo", on.redo, { title: "Ctrl+Shift+Z" });
     this.runButton = control("Run", on.run, { title: "Ctrl+Enter" });
@@ -43,6 +44,7 @@ export class Sidebar {
         this.tabs,
         this.panels,
         this.message,
+        this.unkept,
         html("div.row", {}, html("label", {}, "Seed ", this.seed), this.runButton),
       ),
       html(
@@ -53,19 +55,35 @@ export class Sidebar {
         control("Share…", on.share),
       ),
     );
+    this.showDraft();
   }
 
-  /** The experiment that the controls show. It may have changes that have not been run. */
-  get experiment() {
-    const seed = /^\d+$/.test(this.seed.value.trim()) ? Number(this.seed.value) : -1;
-    return { scenario: this.editor.text, seed: Math.min(seed, 1e15), without: this.without };
+  /** Replace what the controls show, as one step for Undo. */
+  replace(experiment) {
+    this.draft.replace(experiment);
+    this.showDraft();
   }
 
-  set experiment({ scenario, seed, without }) {
+  showDraft() {
+    const { scenario, seed } = this.draft.value;
     this.editor.text = scenario;
     this.seed.value = seed;
-    this.without = without;
     this.runButton.classList.remove("main");
+    this.#showHistory();
+  }
+
+  #onInput(isReplacement) {
+    const typed = this.seed.value.trim();
+    const seed = /^\d{1,15}$/.test(typed) ? Number(typed) : typed; // A run reports any other text.
+    this.draft.type({ ...this.draft.value, scenario: this.editor.text, seed }, isReplacement);
+    this.runButton.classList.add("main");
+    this.#showHistory();
+  }
+
+  #showHistory() {
+    this.undo.disabled = !this.draft.has(-1);
+    this.redo.disabled = !this.draft.has(1);
+    this.unkept.hidden = this.draft.isKept;
   }
 
   /** Add a tab that shows `element`. */
@@ -89,7 +107,8 @@ export class Sidebar {
   /** List the safeguards of a kind of group, and any others that are off, so they can be reset. */
   showSafeguards(kind) {
     const known = this.catalog.safeguards[kind] ?? [];
-    const foreign = this.without.filter((name) => !known.some((each) => each.name === name));
+    const { without } = this.draft.value;
+    const foreign = without.filter((name) => !known.some((each) => each.name === name));
     if (kind !== this.kind || foreign.length) {
       const note = known.length
         ? "Each rule of the protocol prevents something. Switch one off, and the run is repeated."
@@ -103,14 +122,15 @@ export class Sidebar {
       this.kind = foreign.length ? undefined : kind;
     }
     for (const box of this.safeguards.querySelectorAll("input")) {
-      box.checked = !this.without.includes(box.name);
+      box.checked = !without.includes(box.name);
     }
   }
 
   #safeguard({ name, purpose, scenario }) {
     const onchange = ({ target }) => {
-      const others = this.without.filter((each) => each !== name);
-      this.without = target.checked ? others : [...others, name];
+      const { value } = this.draft;
+      const others = value.without.filter((each) => each !== name);
+      this.replace({ ...value, without: target.checked ? others : [...others, name] });
       this.on.run();
     };
     const onclick = () => this.on.load({ scenario, seed: 1, without: [name] });
@@ -126,16 +146,15 @@ export class Sidebar {
 
   #examples() {
     const { examples } = this.catalog;
-    const onchange = ({ target }) => {
-      this.on.load({ scenario: examples[target.value].scenario, seed: 1, without: [] });
-      target.value = "";
-      target.blur(); // the arrow keys now step through the run
-    };
-    return html(
-      "select.control",
-      { "aria-label": "Examples", onchange },
+    const options = [
       html("option", { value: "", hidden: "" }, "Examples"),
       examples.map(({ name }, value) => html("option", { value }, name)),
-    );
+    ];
+    const select = chooser("Examples", options, (index, isByKeyboard) => {
+      this.on.load({ scenario: examples[index].scenario, seed: 1, without: [] });
+      select.value = "";
+      if (!isByKeyboard) select.blur(); // the arrow keys now step through the run
+    });
+    return select;
   }
 }

@@ -2,7 +2,7 @@
 
 import { start } from "./start.js";
 
-const NOT_LOADED = "The simulator could not be loaded. Reload the page to try again.";
+const NOT_LOADED = "The simulator could not be loaded. The next run tries again.";
 const CRASHED = "Python has crashed. The next run starts it again.";
 
 let worker;
@@ -44,8 +44,16 @@ export async function request(body) {
 }
 
 async function read(file) {
+  let text;
   try {
-    return await (await fetch(file)).json();
+    const reply = await fetch(file);
+    if (!reply.ok) throw new Error(`the server answered with the status ${reply.status}`);
+    text = await reply.text();
+  } catch ({ message }) {
+    throw new Error(`The file ${file} could not be loaded (${message}).`);
+  }
+  try {
+    return JSON.parse(text);
   } catch {
     throw new Error("The files of this site are damaged. Create them again with pyredis lab site.");
   }

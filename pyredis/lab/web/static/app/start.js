@@ -1,5 +1,6 @@
 // The choice between the two pages at one address: the fragment selects the course or the sandbox.
 
+import { showProblem } from "./controls.js";
 import { startSandbox } from "./sandbox.js";
 
 const isCourse = () => /^#(course|lesson|pitfall|exercise)s?(\/|$)/.test(location.hash);
@@ -16,6 +17,8 @@ export async function start(backend) {
     event.stopImmediatePropagation();
     location.reload();
   });
-  if (wasCourse) (await import("../course/course.js")).startCourse(backend);
-  else startSandbox(backend.request, () => backend.open("open"));
+  if (!wasCourse) return startSandbox(backend.request, () => backend.open("open"));
+  const course = await import("../course/course.js").catch(() => null);
+  if (course) course.startCourse(backend);
+  else showProblem("The course could not be loaded.");
 }

@@ -1,16 +1,17 @@
 // What stands beside the picture of a lesson: choices, verdicts, a task, numbers and references.
 
+import { control } from "../app/controls.js";
 import { fill, html } from "../dom.js";
-import { control, link, listing, prose, reveal, showCode, verdict } from "./parts.js";
+import { link, listing, prose, reveal, showCode, verdict } from "./parts.js";
 
-/** Return the fields of a prediction. `saved` has the `answer`, and later also its `verdict`. */
-export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }) {
+/** Return the fields of a prediction. An `answer` that `isFinal` cannot be changed. */
+export function answerForm({ choices, tolerance }, { answer, isFinal }, { onAnswer, onSubmit }) {
   const oninput = ({ target }) => {
     const isValid = target.value !== "" && target.validity.valid;
     onAnswer(isValid ? Number(target.value) : undefined);
   };
   const choice = ({ text }, value) => {
-    const checked = value === saved.answer ? "" : undefined;
+    const checked = value === answer ? "" : undefined;
     return html(
       "label.choice",
       {},
@@ -18,7 +19,7 @@ export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }
       html("span", {}, prose(text)),
     );
   };
-  const field = { type: "number", min: 0, step: "any", value: saved.answer, oninput };
+  const field = { type: "number", min: 0, step: "any", value: answer, oninput };
   const number = html(
     "label.number",
     {},
@@ -32,7 +33,7 @@ export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }
   };
   return html(
     "fieldset",
-    { disabled: saved.verdict ? "" : undefined, onkeydown },
+    { disabled: isFinal ? "" : undefined, onkeydown },
     html("legend.eyebrow", {}, "Your prediction"),
     choices.length ? choices.map(choice) : number,
   );
@@ -53,18 +54,27 @@ export function judgment({ question, choices, mistakes }, { answer, verdict: jud
 }
 
 /**
- * Return a task's scenario with a field for more lines, which holds `draft`. `onTry(request, text)`
- * is run as one of `jobs`, and returns the response to "attempt".
+ * Return a task's scenario with a field for more lines, which shows `draft`, until `signal` is
+ * aborted. `onTry(request, text)` is run as one of `jobs`, and returns the response to "attempt".
  */
-export function taskForm({ hint, solution }, scenario, draft, { jobs, onDraft, onTry }) {
+export function taskForm({ hint, solution }, scenario, draft, { jobs, signal, onTry }) {
   const status = html("div", { role: "status" });
   const outcome = html("div", { role: "status" });
   const tell = (...content) => reveal(fill(outcome, content));
   const oneSolution = [html("p.note", {}, "One solution:"), listing(solution)];
+  const changed = () => verdict("neutral", "Not tried:", "the lines have changed since the run.");
+  const onChange = () => outcome.querySelector(".verdict.right")?.replaceWith(changed());
+  const showDraft = () => {
+    input.value = draft.value;
+    onChange();
+  };
   const attempt = async (request) => {
     fill(outcome);
-    const { is_solved: isSolved, problem, story } = await onTry(request, input.value);
-    if (isSolved) tell(verdict("right", "Solved."), harms(story), oneSolution);
+    const text = input.value;
+    draft.endVersion();
+    const { is_solved: isSolved, problem, story } = await onTry(request, text);
+    if (input.value !== text) tell(changed());
+    else if (isSolved) tell(verdict("right", "Solved."), harms(story), oneSolution);
     else tell(verdict("wrong", "Not yet:", problem), harms(story));
   };
   const run = () => jobs.run(status, attempt);
@@ -74,14 +84,18 @@ export function taskForm({ hint, solution }, scenario, draft, { jobs, onDraft, o
     rows: 2,
     spellcheck: false,
     autocapitalize: "off",
-    oninput: () => onDraft(input.value),
+    oninput: () => {
+      draft.type(input.value);
+      onChange();
+    },
     onkeydown: (event) => {
       if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
       event.preventDefault();
       run();
     },
   });
-  input.value = draft;
+  showDraft();
+  draft.follow(showDraft, signal);
   return [
     html("p.eyebrow", {}, "Your turn"),
     html(
@@ -111,7 +125,8 @@ export function scenarioListing({ text, without }) {
 
 /** List the outages, losses, cache statistics and broken guarantees of a run, if there was a run. */
 function harms(story) {
-  const isHarm = ({ kind }) => ["outage", "loss-total", "cache", "broken-guarantee"].includes(kind);
+  const isHarm = ({ kind }) =>
+    ["outage", "loss-total", "open", "cache", "broken-guarantee"].includes(kind);
   const lines = story?.summary.filter(isHarm) ?? [];
   const items = lines.map((line) => html("li", {}, line.text));
   return html("ul.harms", {}, items);

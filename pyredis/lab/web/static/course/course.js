@@ -2,6 +2,7 @@
 //
 // A fragment only selects an installed item. It carries no text that could be run.
 
+import { showProblem } from "../app/controls.js";
 import { fill, html } from "../dom.js";
 import { DocumentPage } from "./document.js";
 import { ExercisePage } from "./exercise.js";
@@ -28,7 +29,7 @@ export async function startCourse(backend) {
     const [catalog] = await Promise.all([backend.open("course"), isStyled]);
     new Course(backend, catalog).route();
   } catch ({ message }) {
-    fill(document.body, html("p.problem", { role: "alert" }, message));
+    showProblem(message);
   }
 }
 
@@ -40,6 +41,7 @@ class Course {
     this.items = Object.keys(SECTIONS).flatMap((kind) =>
       catalog[kind].map((item) => ({ ...item, kind })),
     );
+    this.answerMax = catalog.answer_max;
     this.edits = catalog.edits && html("p.edits", { role: "note" }, catalog.edits);
     this.jobs = new Jobs(backend);
     this.screen = new Screen(backend.request);
@@ -52,7 +54,7 @@ class Course {
     const item = name && this.#all(kind).find((each) => names(each).includes(name));
     this.jobs.cancel();
     this.screen.hide();
-    this.documentPage?.close();
+    this.page?.close();
     if (item) this.#showItem(item);
     else this.#showContents(name && `This course has no such ${kind}.`);
     scrollTo(0, 0);
@@ -90,15 +92,16 @@ class Course {
       link(`#${kind}s`, `All ${kind}s`),
       next && link(address(next), `Next: ${next.title}`),
     );
-    const { backend, jobs, screen, edits } = this;
-    const given = { backend, jobs, screen, edits, footer, restart: () => this.route() };
+    const { backend, jobs, screen, edits, answerMax } = this;
+    const given = { backend, jobs, screen, edits, answerMax, footer, restart: () => this.route() };
     if (kind === "exercise") {
-      this.#show(kind, `Exercise: ${type}`, title, new ExercisePage(item, given).content);
+      this.page = new ExercisePage(item, given);
+      this.#show(kind, `Exercise: ${type}`, title, this.page.content);
     } else {
       document.title = `${title} · pyredis lab`;
-      this.documentPage = new DocumentPage(item, given);
-      fill(document.body, this.documentPage.element);
-      this.documentPage.open();
+      this.page = new DocumentPage(item, given);
+      fill(document.body, this.page.element);
+      this.page.open();
     }
     this.backend.prepare?.();
   }

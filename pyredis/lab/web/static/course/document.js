@@ -1,5 +1,7 @@
 // A lesson or a pitfall, shown one step at a time (see steps.js).
 
+import { chooser, control } from "../app/controls.js";
+import { Draft } from "../app/draft.js";
 import { fill, html } from "../dom.js";
 import {
   answerForm,
@@ -13,8 +15,8 @@ import {
 import { decidingCode } from "./excerpt.js";
 import { ending, Experiments } from "./experiments.js";
 import { Figure } from "./figure.js";
-import { control, link, prose, showDialog, verdict } from "./parts.js";
-import { load, save } from "./progress.js";
+import { link, prose, showDialog, verdict } from "./parts.js";
+import { load, save, update } from "./progress.js";
 import { stepsOf } from "./steps.js";
 
 export class DocumentPage {
@@ -22,7 +24,6 @@ export class DocumentPage {
   constructor(item, page) {
     this.item = item;
     this.page = page;
-    this.state = load(item);
     this.steps = stepsOf(item);
     this.experiments = new Experiments(item, page.backend);
     this.index = Math.min(this.state.step ?? 0, this.steps.length - 1);
@@ -50,6 +51,17 @@ export class DocumentPage {
     this.#place([]);
   }
 
+  /** The student's progress, which another tab may change at any time. */
+  get state() {
+    return load(this.item);
+  }
+
+  /** The indexes of the steps that have been drawn. A state without them has only its `step`. */
+  get #seen() {
+    const { seen, step = -1 } = this.state;
+    return seen ?? [...this.steps.keys()].filter((index) => index <= step);
+  }
+
   get #step() {
     return this.steps[this.index];
   }
@@ -58,9 +70,10 @@ export class DocumentPage {
     const { kind, number, title } = this.item;
     const names = [...new Set(this.steps.map((step) => step.section))];
     const options = names.map((value) => html("option", { value }, value || "The problem"));
-    const onchange = ({ target }) =>
-      this.#go(this.steps.findIndex((step) => step.section === target.value));
-    this.sections = html("select.control", { "aria-label": "Section", onchange }, options);
+    this.sections = chooser("Section", options, (section, isByKeyboard) => {
+      if (!isByKeyboard) this.next.focus(); // the arrow keys now turn the pages
+      this.#go(this.steps.findIndex((step) => step.section === section));
+    });
     return html(
       "header",
       {},
@@ -103,24 +116,41 @@ export class DocumentPage {
 
   #go(index) {
     if (!this.steps[index]) return;
-    this.index = this.state.step = index;
-    this.state.isDone ||= index === this.steps.length - 1;
-    save(this.item, this.state);
+    this.index = index;
+    update(this.item, { step: index, seen: this.#seen });
     this.page.jobs.cancel();
     this.#show();
   }
 
   /** Change and save the state of the block with this index. */
   #record(block, changes) {
-    this.state[block] = { ...this.state[block], ...changes };
-    save(this.item, this.state);
+    update(this.item, { [block]: { ...this.state[block], ...changes } });
+    this.#noteProgress();
     this.#updateControls();
+  }
+
+  /** Return the index of the first step that is unseen or has an unsolved task, or else -1. */
+  #firstOpenStep() {
+    const { state } = this;
+    const seen = this.#seen;
+    const isUnsolved = (step) => step.type === "task" && !state[step.block]?.isSolved;
+    return this.steps.findIndex((step, index) => !seen.includes(index) || isUnsolved(step));
+  }
+
+  #noteProgress() {
+    if (this.#firstOpenStep() < 0) update(this.item, { isDone: true });
+  }
+
+  /** Return whether the present question's run has been seen past it, which gives the answer away. */
+  #isRevealed() {
+    const [run] = this.#step.runs;
+    return this.#seen.some((index) => index > this.index && this.steps[index]?.runs.includes(run));
   }
 
   #updateControls() {
     const { type, block, section, runs } = this.#step;
-    const { answer, verdict: judged, isSolved } = this.state[block] ?? {};
-    const isAsking = type === "question" && !judged;
+    const { answer, isSolved } = this.state[block] ?? {};
+    const isAsking = type === "question" && !this.#isRevealed();
     const isSkipping = (isAsking && answer === undefined) || (type === "task" && !isSolved);
     fill(this.next, isSkipping ? "Skip" : "Next").classList.toggle("main", !isSkipping);
     this.back.ariaDisabled = this.index === 0;
@@ -146,6 +176,8 @@ export class DocumentPage {
       if (differing.length) this.contradicted.set(step.section, differing);
       else await this.#judge(step, runs[0]?.story.trace);
       if (!isWanted()) return;
+      update(this.item, { seen: [...new Set([...this.#seen, this.index])] });
+      this.#noteProgress();
       this.#draw(runs);
       // The next run is computed while the student looks at this one.
       const later = this.steps.slice(this.index).flatMap((each) => each.runs);
@@ -184,8 +216,10 @@ export class DocumentPage {
     const headlines = runs.map(({ figure }) => figure.headline.textContent);
     fill(this.announcement, [...headlines, this.notes.innerText].join(" "));
     // With the focus there, Tab leads to the choices, and the arrow keys scroll the closing text.
-    if (step.type === "question" || step === this.steps.at(-1))
+    const wantsFocus = step.type === "question" || step === this.steps.at(-1);
+    if (wantsFocus && document.activeElement !== this.sections) {
       this.notes.focus({ preventScroll: true });
+    }
   }
 
   /** Return the runs that contradict the present step. A text may refer to any of its section. */
@@ -230,9 +264,10 @@ export class DocumentPage {
   #write(activity, notes = this.#step.notes) {
     const { type } = this.#step;
     const problem = this.index === 0 && html("p.summary", {}, prose(this.item.summary));
+    const undo = this.index === 0 && this.#undoRestart();
     // A heading alone is not worth a column, since the header names the section.
     const text = notes.some(([tag]) => tag !== "h2") && html("div", {}, prose(notes));
-    fill(this.notes, problem, type === "review" ? [activity, text] : [text, activity]);
+    fill(this.notes, problem, undo, type === "review" ? [activity, text] : [text, activity]);
     this.slide.dataset.step = type;
     this.slide.scrollTop = this.notes.scrollTop = 0;
   }
@@ -242,10 +277,7 @@ export class DocumentPage {
     const { blocks } = this.item;
     switch (type) {
       case "question":
-        return answerForm(blocks[block], this.state[block] ?? {}, {
-          onAnswer: (answer) => this.#record(block, { answer }),
-          onSubmit: () => this.#advance(),
-        });
+        return this.#question(block);
       case "review":
         return judged.map((each) => judgment(blocks[each], this.state[each]));
       case "code":
@@ -259,8 +291,20 @@ export class DocumentPage {
     }
   }
 
+  #question(block) {
+    const saved = { answer: this.state[block]?.answer, isFinal: this.#isRevealed() };
+    return answerForm(this.item.blocks[block], saved, {
+      // Another tab may have shown the result meanwhile.
+      onAnswer: (answer) =>
+        this.#isRevealed()
+          ? this.#show()
+          : this.#record(block, { answer, verdict: undefined, trace: undefined }),
+      onSubmit: () => this.#advance(),
+    });
+  }
+
   #task(block) {
-    const { kind, number, blocks, experiments } = this.item;
+    const { kind, name, number, blocks, experiments } = this.item;
     const task = blocks[block];
     const onTry = async (request, text) => {
       const tried = await request({ type: "attempt", kind, number, block, text });
@@ -274,21 +318,36 @@ export class DocumentPage {
       }
       return tried;
     };
-    const onDraft = (text) => this.#record(block, { text });
-    const draft = this.state[block]?.text ?? "";
-    return taskForm(task, experiments[task.base], draft, { jobs: this.page.jobs, onDraft, onTry });
+    const draft = new Draft(`${kind}/${name}/${task.experiment}`, this.state[block]?.text ?? "");
+    const given = { jobs: this.page.jobs, signal: this.listening.signal, onTry };
+    return taskForm(task, experiments[task.base], draft, given);
+  }
+
+  /** Return the offer to take back "Start again", if that has been chosen. */
+  #undoRestart() {
+    const { before, ...state } = this.state;
+    const onclick = () => {
+      save(this.item, { ...before, before: state.step === undefined ? undefined : state });
+      this.page.restart();
+    };
+    return before && html("p", {}, html("button.rule", { onclick }, "Restore my earlier answers"));
   }
 
   #closing() {
-    const { item, state, page } = this;
+    const { item, page } = this;
+    const { before, ...state } = this.state;
     const restart = () => {
-      save(item, {});
+      save(item, { before: state });
       page.restart();
     };
+    const open = state.isDone ? -1 : this.#firstOpenStep();
+    const lack = this.#seen.includes(open) ? "a task is not solved" : "you have skipped screens";
+    const resume = html("button.rule", { onclick: () => this.#go(open) }, "Go there");
     const judged = Object.values(state).filter((each) => each.verdict && each.answer !== undefined);
     const right = judged.filter((each) => each.verdict.is_right).length;
     return [
       item.blocks.filter((block) => block.type === "reading").map(reading),
+      open >= 0 && html("p.note", {}, `Not done yet: ${lack}. `, resume),
       html(
         "p.note.end",
         {},

@@ -1,32 +1,38 @@
 // An exercise: the task, an editor, the grade, and the runs that explain the grade.
 
+import { control, download, NOT_KEPT } from "../app/controls.js";
+import { Draft } from "../app/draft.js";
 import { Editor } from "../app/editor.js";
 import { count, fill, html } from "../dom.js";
 import { indentWithKeys } from "./indentation.js";
-import { colorPython, control, link, listing, prose, reveal, verdict } from "./parts.js";
-import { load, save } from "./progress.js";
+import { colorPython, link, listing, prose, reveal, verdict } from "./parts.js";
+import { load, update } from "./progress.js";
+
+const STUDENT_LINE = /^student .*\n*/m; // of a prediction's template
 
 export class ExercisePage {
   /** `page` is as for a `DocumentPage`. */
   constructor(item, page) {
     this.item = item;
     this.page = page;
-    this.state = load(item);
+    // The task that was `drawn` for a `student` belongs to the text, so Undo restores all three.
+    const { text = item.template, student, drawn } = load(item);
+    this.draft = new Draft(`exercise/${item.name}`, { text, student, drawn });
+    this.listening = new AbortController();
     const isPython = item.file.endsWith(".py");
     const grade = () => page.jobs.run(this.status, this.#grade.bind(this));
     const options = { label: "Your answer", ...(isPython && { color: colorPython }) };
-    this.editor = new Editor(grade, () => this.#save({ text: this.editor.text }), options);
-    this.editor.text = this.state.text ?? item.template;
+    const onInput = (isReplacement) => this.#type({ text: this.editor.text }, isReplacement);
+    this.editor = new Editor(grade, onInput, options);
     if (isPython) indentWithKeys(this.editor.input);
     this.status = html("div", { role: "status" });
     this.outcome = html("div", { role: "status" });
     this.checks = html("div");
     this.place = html("div.wide");
-    this.unsaved = html(
-      "p.alert",
-      { hidden: "" },
-      "This browser does not keep your text. Save it.",
-    );
+    this.warning = html("p.alert", { role: "status" });
+    this.verdict = html("div");
+    this.undo = control("Undo", () => this.#travel(-1));
+    this.redo = control("Redo", () => this.#travel(1));
     const keys = ["Ctrl+Enter grades.", isPython && " Tab indents; Esc, Tab leaves the editor."];
     const lesson = item.lesson > 0 && link(`#lesson/${item.lesson}`, `lesson ${item.lesson}`);
     const task = html(
@@ -36,8 +42,8 @@ export class ExercisePage {
       prose(item.task),
       lesson && html("p.note", {}, "This exercise follows ", lesson, "."),
     );
-    this.task = task;
-    if (this.state.drawn) this.#showScenario();
+    this.scenario = item.is_personal && [...task.querySelectorAll("pre")].at(-1);
+    this.usualScenario = this.scenario;
     const work = html(
       "div",
       {},
@@ -52,32 +58,89 @@ export class ExercisePage {
         {},
         control("Grade", grade, { class: "main" }),
         html("span.note", {}, keys),
-        control("Save", () => this.#download(), { title: `Download ${item.file}` }),
-        control("Reset", () => this.#reset(), {
-          title: "Restore the first text; Ctrl+Z undoes it",
+        [this.undo, this.redo],
+        control("Reset", () => this.#reset(), { title: "Restore the first text" }),
+        control("Save", () => download(item.file, this.editor.text), {
+          title: `Download ${item.file}`,
         }),
       ),
-      this.unsaved,
+      this.warning,
       this.status,
       this.outcome,
       this.checks,
     );
     this.content = [html("div.columns", {}, task, work), this.place, page.footer];
+    this.#showDraft();
+    this.draft.follow(() => this.#showDraft(), this.listening.signal);
   }
 
-  #save(changes) {
-    this.unsaved.hidden = save(this.item, Object.assign(this.state, changes));
+  close() {
+    this.listening.abort();
+  }
+
+  #type(changes, isReplacement = false) {
+    this.draft.type({ ...this.draft.value, ...changes }, isReplacement);
+    update(this.item, { isBegun: true });
+    this.#describeText();
+  }
+
+  #replace(changes) {
+    this.draft.replace({ ...this.draft.value, ...changes });
+    this.#showDraft();
+  }
+
+  #travel(direction) {
+    this.draft.travel(direction);
+    this.#showDraft();
+  }
+
+  #reset() {
+    this.#replace({ text: (this.draft.value.drawn ?? this.item).template });
+  }
+
+  #showDraft() {
+    const { text, student = "", drawn } = this.draft.value;
+    this.editor.text = text;
+    this.#describeText();
+    if (!this.item.is_personal) return;
+    this.student.value = student;
+    const scenario = drawn ? listing(drawn.scenario.split("\n")) : this.usualScenario;
+    this.scenario.replaceWith(scenario);
+    this.scenario = scenario;
+  }
+
+  /** Update all that depends on the text. A grade holds only for the text that has got it. */
+  #describeText() {
+    const { draft, graded } = this;
+    const { text } = this.editor;
+    const { answerMax } = this.page;
+    this.undo.disabled = !draft.has(-1);
+    this.redo.disabled = !draft.has(1);
+    const tooLong = `Only ${count(answerMax)} characters can be graded, and this text has more.`;
+    fill(this.warning, draft.isKept ? text.length > answerMax && tooLong : NOT_KEPT);
+    if (!graded) return;
+    const { passed, message } = graded;
+    const look = text !== graded.text ? "neutral" : passed ? "right" : "wrong";
+    if (this.verdict.querySelector(`.${look}`)) return;
+    const earlier = `This text has changed. The earlier one ${passed ? "passed" : "did not pass"}:`;
+    const label = { right: "Passed.", wrong: "Not passed.", neutral: "Not graded." }[look];
+    fill(this.verdict, verdict(look, label, look === "neutral" && `${earlier} `, message));
   }
 
   /** The parameters of a prediction are drawn for the student's name. */
   #nameField() {
-    const input = html("input", { type: "text", value: this.state.student ?? "" });
+    const oninput = () => this.#type({ student: this.student.value });
+    this.student = html("input", { type: "text", oninput });
     const draw = async (request) => {
-      const student = input.value;
+      const student = this.student.value;
       const drawn = await request({ type: "draw", name: this.item.name, student });
-      this.editor.text = drawn.template;
-      this.#save({ student, drawn, text: drawn.template });
-      this.#showScenario();
+      const { text, drawn: old = this.item } = this.draft.value;
+      // Answers stay, and only the name above them changes.
+      const [line = ""] = drawn.template.match(STUDENT_LINE) ?? [];
+      const renamed = STUDENT_LINE.test(text)
+        ? text.replace(STUDENT_LINE, () => line)
+        : line + text;
+      this.#replace({ student, drawn, text: text === old.template ? drawn.template : renamed });
     };
     const onsubmit = (event) => {
       event.preventDefault();
@@ -86,30 +149,14 @@ export class ExercisePage {
     return html(
       "form.row",
       { onsubmit },
-      html("label", {}, "Your name, as your lecturer knows it ", input),
+      html("label", {}, "Your name, as your lecturer knows it ", this.student),
       html("button.control", { type: "submit" }, "Draw my task"),
     );
   }
 
-  #showScenario() {
-    const shown = [...this.task.querySelectorAll("pre")].at(-1);
-    shown.replaceWith(listing(this.state.drawn.scenario.split("\n")));
-  }
-
-  #reset() {
-    this.editor.input.focus();
-    this.editor.input.select();
-    document.execCommand("insertText", false, (this.state.drawn ?? this.item).template);
-  }
-
-  #download() {
-    const href = URL.createObjectURL(new Blob([this.editor.text]));
-    html("a", { href, download: this.item.file }).click();
-    setTimeout(() => URL.revokeObjectURL(href), 60_000);
-  }
-
   async #grade(request, report) {
     const body = { type: "grade", name: this.item.name, text: this.editor.text };
+    this.draft.endVersion();
     this.page.screen.hide();
     this.editor.mark();
     fill(this.outcome);
@@ -126,7 +173,7 @@ export class ExercisePage {
           checks.map((each) => this.#check(each)),
         ),
       );
-      if (complete) return this.#showGrade(grade, warnings);
+      if (complete) return this.#showGrade(body.text, grade, warnings);
       const hasFailed = checks.length === total && checks.some((each) => !each.passed);
       report([
         html("progress", { max: total, value: checks.length, "aria-label": "Grading" }),
@@ -147,11 +194,14 @@ export class ExercisePage {
     );
   }
 
-  #showGrade(grade, warnings) {
+  #showGrade(text, grade, warnings) {
     const { passed, message, hint, last_calls: calls, stories } = grade;
     const { screen } = this.page;
     const { file } = this.item;
-    if (passed) this.#save({ isDone: true });
+    if (passed) update(this.item, { isDone: true });
+    this.graded = { text, passed, message };
+    fill(this.verdict);
+    this.#describeText();
     const show = () => {
       screen.show(this.place, stories);
       reveal(this.place, "start");
@@ -160,17 +210,17 @@ export class ExercisePage {
     const label = stories.length > 1 ? "Show both runs" : "Show the run";
     fill(
       this.outcome,
-      passed ? verdict("right", "Passed.", message) : verdict("wrong", "Not passed.", message),
+      this.verdict,
       hint && verdict("neutral", "Hint:", hint),
       html("p.points", {}, `${grade.points} of ${grade.max_points} points`),
       Object.entries(grade.score).map(([name, value]) => html("p", {}, `Score, ${name}: ${value}`)),
-      warnings.map((text) => html("p.note", {}, text)),
+      warnings.map((each) => html("p.note", {}, each)),
       stories.length > 0 && html("p", {}, control(`${label} ↓`, show)),
       calls.length > 0 && [html("p.note", {}, "Just before the failure:"), listing(calls)],
     );
     if (stories.length) screen.show(this.place, stories);
     const line = lineNamedIn(message, file);
-    if (line) this.editor.mark(line, "wrong");
+    if (line && text === this.editor.text) this.editor.mark(line, "wrong");
     reveal(this.outcome);
   }
 }

@@ -1,5 +1,6 @@
 // Elements that lessons, pitfalls and exercises have in common.
 
+import { control } from "../app/controls.js";
 import { fill, html } from "../dom.js";
 
 const TAGS = /^(blockquote|br|code|em|h[1-6]|hr|li|ol|p|strong|table|tbody|td|th|thead|tr|ul)$/;
@@ -11,9 +12,6 @@ const PYTHON = new RegExp(
   String.raw`(#.*)|("""[^]*?(?:"""|$)|"(?:\\.|[^"\n])*"|'(?:\\.|[^'\n])*')|\b(${KEYWORDS})\b|\w+|[^]`,
   "g",
 );
-
-export const control = (label, onclick, attributes = {}) =>
-  html("button.control", { type: "button", onclick, ...attributes }, label);
 
 export function link(href, ...content) {
   const external = href.startsWith("#") ? {} : { target: "_blank", rel: "noreferrer" };

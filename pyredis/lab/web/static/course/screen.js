@@ -1,10 +1,10 @@
 // The page's one viewer, which is placed within an exercise, or takes the place of a lesson.
 
 import { findCauses } from "../app/causes.js";
-import { toFragment, toLink } from "../app/link.js";
+import { control } from "../app/controls.js";
+import { openInSandbox, toLink } from "../app/link.js";
 import { fill, html } from "../dom.js";
 import { Viewer } from "../viewer.js";
-import { control } from "./parts.js";
 
 export class Screen {
   /** `request` sends a request to the simulator. */
@@ -20,25 +20,35 @@ export class Screen {
         this.hasKeys = this.element.contains(target);
       });
     }
-    document.addEventListener("keydown", (event) => this.hasKeys || event.stopPropagation());
+    document.addEventListener("keydown", (event) => this.#onKey(event));
+  }
+
+  /** Escape closes the viewer, unless that has something of its own to close first. */
+  #onKey(event) {
+    const isEscape = event.key === "Escape" && this.element.isConnected;
+    if (isEscape && (this.hasKeys || this.onClose) && !this.viewer.hasSelection) this.#close();
+    if (!this.hasKeys) event.stopPropagation();
+  }
+
+  #close() {
+    this.hide();
+    this.onClose?.();
   }
 
   /**
    * Show stories in the element `place`. `experiment`, if given, can be opened in the sandbox.
-   * `onClose()` is called when the user has closed the viewer.
+   * A viewer that replaces the page has `onClose()`, which is called when the user has closed it.
    */
-  show(place, stories, experiment, onClose = () => {}) {
+  show(place, stories, experiment, onClose = undefined) {
     if (this.element.parentNode === place && stories[0] === this.story) return;
     this.hide();
     this.story = stories[0];
     this.experiment = experiment;
+    this.onClose = onClose;
     fill(
       this.tools,
       experiment && control("Open in the sandbox", () => openInSandbox(experiment)),
-      control("Close", () => {
-        this.hide();
-        onClose();
-      }),
+      control("Close", () => this.#close(), { title: "Esc" }),
     );
     place.append(this.element);
     this.viewer.show(stories);
@@ -67,10 +77,4 @@ export class Screen {
     this.element.remove();
     this.hasKeys = false;
   }
-}
-
-function openInSandbox(experiment) {
-  const fragment = toFragment(experiment);
-  sessionStorage.setItem("own", fragment); // not a stranger's link, so it needs no confirmation
-  location.hash = fragment;
 }

@@ -1,0 +1,98 @@
+"""The page of ``pyredis up --web``, with a simulated story that grows with each request."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.story.recorder import record
+from pyredis.lab.story.summary import note
+from pyredis.lab.web.server import WebServer
+from tests.lab.pages import click, now
+from tests.support.browser import fail_once, watched_page
+
+pytestmark = pytest.mark.needs("chromium")
+
+FAILOVER = """nodes n1 n2
+config n2: replicaof {n1}
+set repl-diskless-sync-delay 0
+sentinels s1
+monitor mymaster n1 quorum 1 down-after 1s
+load w1 to mymaster rate 5
+at 2s kill n1
+end 6s
+"""
+
+
+@pytest.fixture
+def page(browser: Any) -> Iterator[Any]:
+    story = record(parse_scenario(FAILOVER), 1).story
+
+    def answer(_: object) -> dict[str, Any]:
+        story["end"] += 1_000_000
+        # The summary changes, and the outage above it comes and goes.
+        summary = [*story["summary"], note(f"Running for {story['end']}")]
+        outages = story["outages"][: story["end"] // 1_000_000 % 2]
+        return {"story": json.loads(json.dumps(story | {"summary": summary, "outages": outages}))}
+
+    with WebServer(answer, "app/live.js") as server:
+        server.start()
+        try:
+            with watched_page(browser, f"http://127.0.0.1:{server.port}/") as page:
+                page.goto(server.url)
+                page.wait_for_selector(".card")
+                yield page
+        finally:
+            server.shutdown()
+
+
+def wait_for_two_stories(page: Any) -> None:
+    for _ in range(3):  # A request follows the drawing of the story before it.
+        page.wait_for_event("request")
+
+
+def test_it_says_that_a_request_has_failed_and_recovers(page: Any) -> None:
+    fail_once(page, "**/api")
+    assert "The group has stopped, or" in page.get_by_role("alert").inner_text()
+    (before,) = now(page)
+    page.wait_for_selector(".disconnected", state="hidden")
+    assert now(page)[0] > before
+
+
+def test_the_past_is_marked_and_has_a_way_back(page: Any) -> None:
+    assert not page.locator(".past").is_visible()
+    page.locator(".event", has_text="kill n1").click()
+    wait_for_two_stories(page)
+    assert now(page) == [2]
+    assert page.locator(".past").is_visible()
+    click(page, "Back to the present")
+    (before,) = now(page)
+    wait_for_two_stories(page)
+    assert now(page)[0] > before > 6
+    assert not page.locator(".past").is_visible()
+
+
+def test_new_stories_leave_the_focus_open_panels_and_slow_clicks_alone(page: Any) -> None:
+    page.get_by_text("Summary as text").press("Enter")
+    before = page.inner_text("details[open]")
+    wait_for_two_stories(page)
+    assert page.inner_text(":focus") == "Summary as text"
+    assert page.locator("details[open]").count() == 1
+    assert page.inner_text("details[open]") != before
+
+    page.locator(".mark.fault path").hover()
+    page.mouse.down()
+    wait_for_two_stories(page)
+    page.mouse.up()
+    assert now(page) == [2]
+
+    page.get_by_role("tab", name="Story").click()
+    page.locator(".event", has_text="became the leader").press("Enter")
+    page.locator("button.rule").click()
+    wait_for_two_stories(page)
+    assert page.locator(".source").is_visible()
+    assert "{" not in page.inner_text(".values")
