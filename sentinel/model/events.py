@@ -242,6 +242,7 @@ class ReplicaSelected(GroupEvent):
     primary: Member
     is_odown: bool  # of that primary
     ranking: tuple[tuple[Member, Rating], ...]  # all eligible servers, the selected one first
+    is_handover: bool = False  # that primary is to pass on its role itself
 
 
 # Failover

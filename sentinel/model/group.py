@@ -486,6 +486,7 @@ class Group:
                     primary=self.as_member(self.primary),
                     is_odown=self.odown_since_ms is not None,
                     ranking=ranking,
+                    is_handover=self.failover.is_handover,
                 )
             )
 

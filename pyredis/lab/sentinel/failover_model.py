@@ -53,6 +53,7 @@ class _Selection(NamedTuple):
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
     offsets: tuple[tuple[str, int], ...]  # of the servers that the leader found eligible
+    is_handover: bool
 
     @property
     def ignores_data(self) -> bool:
@@ -183,7 +184,7 @@ class SentinelFailoverModel(FailoverModel):
         return ElectionRecord(
             {each.name: time_us for each, time_us in candidates.items()},
             request,
-            is_handover=is_handover,
+            is_handover=is_handover or selection.is_handover,
             replaced=selection.old,
             suspect=Suspect(selection.old, self._suspected_us(selection)),
             outranked=frozenset(
@@ -289,7 +290,14 @@ class SentinelFailoverModel(FailoverModel):
                     old = self._name_of(event.primary)
                     offsets = tuple((self._name_of(each), it.offset) for each, it in event.ranking)
                     selection = _Selection(
-                        time_us, begun_us[group], sentinel, group, old, event.is_odown, offsets
+                        time_us,
+                        begun_us[group],
+                        sentinel,
+                        group,
+                        old,
+                        event.is_odown,
+                        offsets,
+                        event.is_handover,
                     )
                     found.append(selection)
         return max(found, key=lambda selection: selection.time_us, default=None)

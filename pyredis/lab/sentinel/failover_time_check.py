@@ -5,8 +5,8 @@ down, it sets a deadline. The promotion or the deadline, whichever comes first, 
 and makes the check. ``liveness.py`` derives the limit.
 
 Only chance keeps two Sentinels from becoming candidates together, and a split vote costs twice
-``failover-timeout``. So the limit does not apply if several elections began and the group's first
-had no winner. The elections of other groups count, because they use the same epochs.
+``failover-timeout``. So if the group's first election has no winner, the limit grows by that time
+for every two elections that begin. Those of other groups count, because they use the same epochs.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from pyredis.lab.sentinel.group_view import (
 )
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.model.events import Elected, ElectionLost, ElectionStarted
-from pyredis.sentinel.rules.election import next_attempt_ms
+from pyredis.sentinel.rules.election import DESYNC_MS, next_attempt_ms
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.fault_timeline import FaultTimeline
@@ -60,7 +60,7 @@ class FailoverTimeCheck:
         record = view.record
         baseline = self._baselines.get(record.name)
         if baseline is not None and baseline.primary.state is not ProcessState.UP:
-            deadline_us = baseline.primary.fault_free_us + _failover_limit_us(view)
+            deadline_us = baseline.primary.fault_free_us + self._limit_us(view, baseline)
             self._world.at(deadline_us, self._on_deadline, record, baseline)
         elif self._is_healthy(view):
             primary = self._run.nodes[view.primary_name]
@@ -80,12 +80,14 @@ class FailoverTimeCheck:
         view = self._views.of_running(record)
         if not view.groups or not self._is_single_failure(view, baseline):
             return
-        if not is_replaced and self._is_vote_split(record, baseline.time_us):
+        old = baseline.primary
+        limit_us = self._limit_us(view, baseline)
+        spent_us = self._world.now_us - old.fault_free_us
+        if not is_replaced and spent_us < limit_us:  # A split vote has moved the deadline.
+            self._baselines[record.name] = baseline
             return
         self._run.checkers.checks_made["failover-time"] += 1
-        old = baseline.primary
-        limit_us = _failover_limit_us(view)
-        if not is_replaced or self._world.now_us - old.fault_free_us > limit_us:
+        if not is_replaced or spent_us > limit_us:
             detail = f"{record.name} has no new primary {seconds(limit_us)} after {old.name} failed"
             self._run.checkers.fail("failover-time", detail)
 
@@ -105,18 +107,26 @@ class FailoverTimeCheck:
             and view.record.tilt_us <= failed_us
         )
 
-    def _is_vote_split(self, record: GroupRecord, since_us: int) -> bool:
-        """Return whether several elections have begun, and the group's first has had no winner."""
+    def _limit_us(self, view: GroupView, baseline: _Baseline) -> int:
+        """Return the time allowed from the failure to the promotion, after the elections so far."""
+        timeout_ms = max(each.settings.failover_timeout_ms for each in view.groups.values())
+        retry_us = (2 * timeout_ms + DESYNC_MS) * US_PER_MS
+        splits = self._split_votes(view.record, baseline.time_us)
+        return _failover_limit_us(view) + splits * retry_us
+
+    def _split_votes(self, record: GroupRecord, since_us: int) -> int:
+        """Return how many split votes can have delayed the group's first leader."""
         decisions = [each for sentinel in self._views.sentinels for each in sentinel.decisions]
         decisions.sort(key=lambda decision: decision[0])
-        events = [event for time_us, event in decisions if time_us >= since_us]
-        results = (
-            each
-            for each in events
-            if isinstance(each, (Elected, ElectionLost)) and each.group == record.name
-        )
-        has_winner = isinstance(next(results, None), Elected)
-        return not has_winner and sum(isinstance(each, ElectionStarted) for each in events) > 1
+        started, is_lost = 0, False
+        for event in (event for time_us, event in decisions if time_us >= since_us):
+            if isinstance(event, ElectionStarted):
+                started += 1
+            elif isinstance(event, ElectionLost) and event.group == record.name:
+                is_lost = True
+            elif isinstance(event, Elected) and event.group == record.name:
+                return started // 2 if is_lost else 0
+        return started // 2
 
     def _last_fault_us(self, servers: Sequence[SimNode], detection_us: int) -> int:
         """Return the last time at which a fault affected these hosts.

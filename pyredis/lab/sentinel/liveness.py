@@ -239,7 +239,8 @@ class GroupLiveness:
             each.state is not ProcessState.DOWN or each.fault_free_us > since_us for each in missing
         ):
             return False
-        if left_behind := view.left_behind():
+        left_behind = view.left_behind()
+        if any("addresses" not in extensions_of(each) for each in left_behind.values()):
             # The primary has moved, and only the Sentinels that know its host name have followed.
             # As in Redis, they neither correct the others nor vote for them.
             return self._can_recover(view._replace(groups=left_behind), since_us)

@@ -16,7 +16,7 @@ from pyredis.lab.scenario.model import NodeDirective, Scenario
 from pyredis.lab.simulator import Runner, map_seeds
 from tests.lab.campaigns import cluster, raft, replication, sentinel
 
-GENERATORS: dict[str, Callable[[int], Scenario]] = {
+GENERATORS: dict[str, Callable[..., Scenario]] = {
     "replication": replication.random_scenario,
     "sentinels": sentinel.random_scenario,
     "cluster": cluster.random_scenario,
@@ -29,11 +29,9 @@ def drawn(kind: str, seed: int, *, has_defaults: bool = False) -> Scenario:
     """Return a seed's scenario. With ``has_defaults``, its servers are no stand-ins for Redis."""
     if not has_defaults:
         return GENERATORS[kind](seed)
-    # Only the cluster's faults depend on its extensions.
-    is_cluster = kind == "cluster"
-    scenario = (
-        cluster.random_scenario(seed, has_defaults=True) if is_cluster else GENERATORS[kind](seed)
-    )
+    has_extensions = kind in ("sentinels", "cluster")  # on which their faults depend
+    generate = partial(GENERATORS[kind], has_defaults=True) if has_extensions else GENERATORS[kind]
+    scenario = generate(seed)
     defaults = {name: Config().show(name) for name in (*REDIS_VALUES, "ha-data-wait")}
     kept = (each for each in scenario.config if each.text.split()[0] not in defaults)
     added = (

@@ -15,7 +15,8 @@ A run has up to four phases:
 Every fifth seed has another course, **a poor choice**: a healthy group loses its primary, and what
 is left to promote is empty, diverged or stale, or the Sentinels cannot save their votes. Every
 tenth has **an original restart**: after a failover, a server comes back as a new container does,
-without data and with the role of its first command line.
+without data and with the role of its first command line. With the users' defaults, another tenth
+has **a moved primary**: it returns at a new address, which only some Sentinels find by its name.
 
 The run lasts until the liveness checks (``pyredis/lab/sentinel/liveness.py``) have a verdict. The
 scenario does not help the group recover: it never sends REPLICAOF after the start, and never
@@ -71,9 +72,9 @@ Episode = Callable[[int], Iterator[Step]]
 """A function that generates the steps of one operation or fault, given its start time."""
 
 
-def random_scenario(seed: int) -> Scenario:
+def random_scenario(seed: int, *, has_defaults: bool = False) -> Scenario:
     """Return the random scenario for ``seed``. Run it with the same seed."""
-    return _ScenarioGenerator(World(seed).stream("group")).scenario(seed)
+    return _ScenarioGenerator(World(seed).stream("group")).scenario(seed, has_defaults)
 
 
 class _ScenarioGenerator(Deployment):
@@ -86,10 +87,12 @@ class _ScenarioGenerator(Deployment):
         self.primary = self.nodes[0]  # its primary, as far as that can be predicted
         self.expectations = [Expectation(Settled(), within_us=_SETTLE_US, line=1)]
 
-    def scenario(self, seed: int) -> Scenario:
+    def scenario(self, seed: int, has_defaults: bool) -> Scenario:
         """Generate all phases and return the scenario."""
-        extensions = Extensions.draw(seed, ha_extensions.SENTINEL)
-        steps = [*self.initial_steps(), *self._course(seed)]
+        extensions = Extensions.draw(seed, ha_extensions.SENTINEL, has_defaults=has_defaults)
+        is_moved = has_defaults and seed % 10 == 3
+        course = self._moved_primary() if is_moved else self._course(seed)
+        steps = [*self.initial_steps(), *course]
         scenario = Scenario(
             source=f"group, seed {seed}",
             title=f"group {seed}",
@@ -421,6 +424,16 @@ class _ScenarioGenerator(Deployment):
             yield Step(self.end_us, Start(self.primary))
 
     # An original restart
+
+    def _moved_primary(self) -> Iterator[Step]:
+        """Restart the primary at a new address, mostly too quickly for a failover."""
+        self.naming = "name"
+        self.by_address = self._some(self.sentinels, count=1)
+        time_us = _START_US + self._ms(0, 1000)
+        yield Step(time_us, Kill(self.primary))
+        yield Step(time_us + 1, NewAddress(self.primary))
+        self.end_us = time_us + self._ms(20, self.down_after_ms)
+        yield Step(self.end_us, Start(self.primary))
 
     def _original_restart(self, seed: int) -> Iterator[Step]:
         """Replace the primary, and then restart a server as it was first started."""

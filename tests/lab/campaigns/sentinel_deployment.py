@@ -58,6 +58,7 @@ class Deployment(FaultGenerator):
         self.naming = self.one_of("name", "name", "address", "aliases", "aliases", "ipv6", "any")
         self.delay_us = self.one_of(50, 200, 2000, 5000)
         self.is_lossy = self.chance(1, 8)
+        self.by_address: list[str] = []  # Sentinels that monitor an IP address, whatever ``naming``
         self.renamed = ""  # a command that the servers know by another name
         replicas = [node for nodes in self.groups.values() for node in nodes[1:]]
         # After a restart these are primaries, until a failover has rewritten their files.
@@ -122,7 +123,8 @@ class Deployment(FaultGenerator):
             if self.naming not in NAMED or self.chance(1, 2):
                 yield "sentinel announce-hostnames no"
         for name, (primary, *_) in self.groups.items():
-            address = f"{self.spelled(primary)} {{{primary}.port}}"
+            host = f"{{{primary}.ip}}" if sentinel in self.by_address else self.spelled(primary)
+            address = f"{host} {{{primary}.port}}"
             yield f"sentinel monitor {name} {address} {self.quorum}"
             yield from (f"sentinel {option} {name} {value}" for option, value in options.items())
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pyredis.lab.nodes.node import ProcessState
-from pyredis.sentinel.model.events import Elected, ElectionStarted, ReplicaPromoted
+from pyredis.sentinel.model.events import Elected, ElectionLost, ElectionStarted, ReplicaPromoted
 from tests.lab.checks.sentinels import SentinelRun
 from tests.lab.checks.stubs import DOWN, MS, NOW, PASSED, PAUSED, SKIPPED, UP, S, event
 
@@ -164,6 +164,16 @@ class TestOnlyAHealthyGroupMustBeFast:
         for node, kind in zip(run.sentinels, events, strict=False):
             node.decisions.append((TICK_US + 3 * S, event(kind, group="g")))
         assert never_fail_over(run) == result
+
+    @pytest.mark.parametrize("then", [[], [ElectionLost, ElectionStarted, Elected]])
+    def test_a_split_vote_only_moves_the_deadline(self, run: SentinelRun, then: list[type]) -> None:
+        for kind in (ElectionStarted, ElectionStarted, *then):
+            run.s.decisions.append((TICK_US + 3 * S, event(kind, group="g")))
+        assert never_fail_over(run) == SKIPPED
+        run.world.run(run.a.fault_free_us + LIMIT_US + 11 * S - 1)
+        assert run.result("failover-time") == SKIPPED
+        run.world.run(run.a.fault_free_us + LIMIT_US + 11 * S)
+        assert run.result("failover-time") == SLOW.replace("6.500", "17.500")
 
     def test_one_sentinel_is_down(self, run: SentinelRun) -> None:
         run.u.state = DOWN
