@@ -7,7 +7,7 @@ automatic failover then replaces the target. Two commands begin a handover:
 - ``SENTINEL FAILOVER name COORDINATED``, from Valkey, needs an election. If the primary refuses or
   times out, it stays the primary; if it dies, the failover continues as an automatic one.
 - ``SENTINEL FAILOVER name``, with the extension ``early-demotion``, needs no votes. If the handover
-  fails for any reason, the failover is forced, as in Redis.
+  fails, the failover is forced, as in Redis.
 
 This module uses the attachment points, but acts only on those commands, so it is present whatever
 ``ha-extensions`` says.
@@ -134,8 +134,11 @@ class CoordinatedFailover(Extension):
         elif is_forced and group.primary.is_down:
             self._give_up(now_ms, AbortReason.DISCONNECTED, f"{group.primary.name} is down")
         elif group.odown_since_ms is not None:  # a primary that is down cannot hand over
+            self._resume(now_ms)
             group.failover.mode = Mode.AUTOMATIC
-            self._continue_without_handover(now_ms)
+            group.failover.is_handover = False
+            if group.failover.target is not None:
+                group.change_state(now_ms, Transition.TARGET_LOST)
         elif state is State.WAIT_START and not is_forced:
             toolkit.request_votes(group, now_ms)
         elif state is State.SEND_SLAVEOF_NOONE:
@@ -181,8 +184,8 @@ class CoordinatedFailover(Extension):
                 # The handover may finish before the abort arrives: only a later INFO can tell.
                 self._aborted_ms = now_ms
                 primary.transact(now_ms, ("FAILOVER", "ABORT"))
-        elif not is_running and target.is_down:  # another replica may do better
-            self._is_handing_over = False
+        elif not is_running and target.is_down and group.failover.mode is Mode.COORDINATED:
+            self._is_handing_over = False  # another replica may do better
             self._resume(now_ms)
             group.change_state(now_ms, Transition.TARGET_LOST)
         elif not is_running or now_ms >= (self._aborted_ms or 0) + MARGIN_MS:
@@ -191,21 +194,20 @@ class CoordinatedFailover(Extension):
             self._give_up(now_ms, AbortReason.HANDOVER_INCOMPLETE, f"{target.name} {cause}")
 
     def _give_up(self, now_ms: int, reason: AbortReason, detail: str) -> None:
-        """End a handover that has failed. Only a forced failover goes on."""
-        group = self.group
-        if group.failover.mode is Mode.FORCED:
-            group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
-            self._continue_without_handover(now_ms)
-        else:
-            group.abort(now_ms, reason, detail)
+        """End a handover that has failed. A forced failover goes on, unless its target is down.
 
-    def _continue_without_handover(self, now_ms: int) -> None:
-        """Leave the failover to the plain rules, which select a replica again."""
-        attempt = self.group.failover
+        It keeps its target. No votes stop another Sentinel from using the same epoch, and a second
+        selection could give that epoch two primaries.
+        """
+        group, attempt = self.group, self.group.failover
+        if attempt.mode is not Mode.FORCED or (attempt.target and attempt.target.is_down):
+            group.abort(now_ms, reason, detail)
+            return
+        group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
         self._resume(now_ms)
         attempt.is_handover = False
         if attempt.target is not None:
-            self.group.change_state(now_ms, Transition.TARGET_LOST)
+            group.change_state(now_ms, Transition.HANDOVER_FAILED)
 
     @property
     def _timeout_ms(self) -> int:

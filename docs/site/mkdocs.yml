@@ -90,6 +90,7 @@ nav:
       - Security and the threat model: repository/SECURITY.md
   - Reference:
       - features.md
+      - defaults.md
       - reference/commands.md
       - reference/command-matrix.md
       - modules.md

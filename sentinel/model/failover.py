@@ -47,6 +47,7 @@ class Transition(Enum):
     RECONFIGURED = "replicas reconfigured"
     ABANDONED = "abandoned"
     TARGET_LOST = "target lost"
+    HANDOVER_FAILED = "handover failed"
 
 
 TRANSITIONS: Final[dict[State, dict[Transition, State]]] = {
@@ -70,7 +71,8 @@ TRANSITIONS: Final[dict[State, dict[Transition, State]]] = {
 
 FROM_ANY_STATE: Final = {
     Transition.ABANDONED: State.NONE,  # a later election or SENTINEL RESET
-    Transition.TARGET_LOST: State.SELECT_SLAVE,  # only in a handover
+    Transition.TARGET_LOST: State.SELECT_SLAVE,  # only in a coordinated failover
+    Transition.HANDOVER_FAILED: State.SEND_SLAVEOF_NOONE,  # only in a forced one
 }
 
 

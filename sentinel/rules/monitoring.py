@@ -23,6 +23,15 @@ def send_periodic_commands(group: Group, now_ms: int) -> None:
             hello.send(group, now_ms, member)
 
 
+def is_in_contact(member: Instance) -> bool:
+    """Return whether a member has identified itself, is up, and has all its connections.
+
+    Only then can a failover count on it: one that has restarted may yet be taken for down.
+    """
+    link = member.link
+    return bool(member.run_id) and not member.is_down and link.is_open and not link.is_disconnected
+
+
 def ping_due_ms(group: Group, member: Instance) -> int:
     """Return when to send PING: a second after the last reply, and at most twice a second."""
     period_ms = min(group.shared.periods.ping_ms, group.settings.down_after_ms)

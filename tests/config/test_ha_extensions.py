@@ -8,7 +8,6 @@ from pyredis.cluster import extensions as cluster_extensions
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.ha_extensions import ALL, check_registered
 from pyredis.sentinel import extensions as sentinel_extensions
-from pyredis.tools.up import production
 from tests.support import ROOT
 
 EXTENSIONS = {"sentinel": sentinel_extensions.EXTENSIONS, "cluster": cluster_extensions.EXTENSIONS}
@@ -36,7 +35,7 @@ def test_a_wrong_name_is_refused_with_the_right_ones(text: str) -> None:
     config = Config()
     with pytest.raises(ConfigError, match=r"no extension is named .* best-copy, "):
         config.set([("ha-extensions", text)])
-    assert config.show("ha-extensions") == "none"
+    assert config.show("ha-extensions") == "all"
 
 
 def test_a_class_without_a_name_fails_with_the_file_of_the_names() -> None:
@@ -67,9 +66,3 @@ def test_each_extension_has_a_scenario_and_a_row_in_the_readme(package: str) -> 
         scenario = f"pyredis/lab/scenarios/{package}-extensions/{extension.name}.txt"
         assert (ROOT / scenario).exists(), f"add the scenario {scenario}"
         assert extension.name in rows, f"add it to the table of extensions in {package}/README.md"
-
-
-@pytest.mark.parametrize("package", EXTENSIONS)
-def test_up_with_production_settings_has_the_extensions_of_deploy(package: str) -> None:
-    lines = (ROOT / "deploy" / "conf" / f"{package}.conf").read_text().splitlines()
-    assert f"ha-extensions {production.EXTENSIONS[package]}" in lines

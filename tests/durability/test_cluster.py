@@ -207,6 +207,7 @@ def test_a_voter_whose_sync_fails_exits_without_voting(
     shard: tuple[RecordedServer, RecordedServer], call: str
 ) -> None:
     voter, candidate = shard
+    voter.ask("CONFIG", "SET", "ha-extensions", "none")  # with full-disk, it keeps trying
     with voter.failing(call):
         candidate.ask("CLUSTER", "FAILOVER", "FORCE")
         candidate.advance(TICK_MS)

@@ -1,8 +1,9 @@
-"""Failovers of real processes end as they do on Redis, by default and with the extensions."""
+"""The outcomes of failovers of real processes: on Redis, with its rules, and by default."""
 
 from __future__ import annotations
 
 import sys
+from contextlib import suppress
 
 import pytest
 
@@ -35,7 +36,7 @@ def configure(group: local.LocalSentinelGroup, extensions: str) -> None:
             sentinel.call("SENTINEL", "CONFIG", "SET", "ha-extensions", extensions)
 
 
-@pytest.mark.parametrize(("kind", "extensions"), [ON_REDIS, (OURS, ""), (OURS, "all")])
+@pytest.mark.parametrize(("kind", "extensions"), [ON_REDIS, (OURS, "none"), (OURS, "")])
 def test_a_primary_that_restarts_empty_as_a_replica_of_its_replica_erases_nothing(
     kind: str, extensions: str
 ) -> None:
@@ -57,12 +58,14 @@ def test_a_primary_that_restarts_empty_as_a_replica_of_its_replica_erases_nothin
         assert first.call("DBSIZE") == second.call("DBSIZE") == len(KEYS)
 
 
-@pytest.mark.parametrize(("kind", "extensions"), [ON_REDIS, (OURS, "")])
+@pytest.mark.parametrize(("kind", "extensions"), [ON_REDIS, (OURS, "none")])
 def test_a_forced_failover_loses_the_later_writes_to_the_old_primary(
     kind: str, extensions: str
 ) -> None:
     with MixedGroup([kind] * 2, [kind], quorum=1, down_after_ms=5000) as group:
         old = group.primary()
+        if extensions:
+            group.sentinels[0].call("SENTINEL", "CONFIG", "SET", "ha-extensions", extensions)
         group.sentinels[0].call("SENTINEL", "FAILOVER", NAME)
         new = group.wait_for_failover(old)
         assert old.call("SET", "late", 1) == "OK"
@@ -71,8 +74,23 @@ def test_a_forced_failover_loses_the_later_writes_to_the_old_primary(
         assert old.call("DBSIZE") == new.call("DBSIZE") == 0
 
 
+@pytest.mark.parametrize(
+    "kind", [OURS, pytest.param(REDIS, marks=pytest.mark.needs("redis-server"))]
+)
+def test_by_default_a_planned_switch_loses_no_write(kind: str) -> None:
+    with MixedGroup([kind] * 2, [OURS], quorum=1, down_after_ms=5000) as group:
+        old = group.primary()
+        acknowledged = 0
+        with old.connect() as client, suppress(local.ClientError):
+            while True:  # until the old primary refuses, or closes the connection
+                acknowledged = client.call("INCR", "count")
+                if acknowledged == 100:
+                    group.sentinels[0].call("SENTINEL", "FAILOVER", NAME)
+        assert int(group.wait_for_failover(old).call("GET", "count")) >= acknowledged >= 100
+
+
 @pytest.mark.linux("other systems sync files with other calls")
-@pytest.mark.parametrize("extensions", ["", "all"])
+@pytest.mark.parametrize("extensions", ["none", ""])
 def test_a_replica_that_is_slow_to_save_its_promotion_is_not_abandoned(extensions: str) -> None:
     slow = sys.executable, "-c", _WITH_SLOW_DISK
     servers = [local.PYREDIS, slow, slow]

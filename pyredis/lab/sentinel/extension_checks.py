@@ -2,7 +2,7 @@
 
     choice     With ``best-copy``, no empty server replaces a dead primary that had keys, until
                ``ha-data-wait`` has passed.
-    agreement  With ``early-demotion``, a replaced primary is demoted within five calm seconds.
+    agreement  With ``early-demotion``, a replaced primary refuses writes after five calm seconds.
 
 ``liveness.py`` has the promise of ``addresses``: all Sentinels follow a primary that has moved.
 """
@@ -84,7 +84,8 @@ class DemotionCheck:
         if self._latest[name] is not switch or not remembers or is_demoted:
             return
         since_us = self._run.world.now_us - _DEMOTION_US
-        if time_us <= since_us and self._is_calm(name, switch, since_us) and serves(new):
+        is_due = time_us <= since_us and self._is_calm(name, switch, since_us)
+        if is_due and serves(new) and serves(old):
             detail = f"{old.name} is still a primary {seconds(_DEMOTION_US)} after the last fault"
             self._run.checkers.fail("agreement", f"{name}: {detail}, beside {new.name}")
         else:

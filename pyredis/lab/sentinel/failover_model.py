@@ -22,6 +22,7 @@ from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.sentinel.model.events import (
     ElectionStarted,
+    FailoverStateChanged,
     GroupReset,
     MarkedSdown,
     Member,
@@ -30,6 +31,7 @@ from pyredis.sentinel.model.events import (
     ReplicaSelected,
     Role,
 )
+from pyredis.sentinel.model.failover import Transition
 
 if TYPE_CHECKING:
     from pyredis.lab.nodes.server import SimDataNode
@@ -53,7 +55,17 @@ class _Selection(NamedTuple):
     old: str  # the primary that is replaced
     is_odown: bool  # that primary was ODOWN, so it could not hand over
     offsets: tuple[tuple[str, int], ...]  # of the servers that the leader found eligible
-    is_handover: bool
+    is_handover: bool  # the leader meant to let that primary hand over
+
+    @property
+    def has_handed_over(self) -> bool:
+        """Whether the leader began a handover, and has not forced the failover after all."""
+        return self.is_handover and not any(
+            isinstance(event, FailoverStateChanged)
+            and (event.group, event.transition) == (self.group, Transition.HANDOVER_FAILED)
+            for time_us, event in self.leader.decisions
+            if time_us >= self.time_us
+        )
 
     @property
     def ignores_data(self) -> bool:
@@ -184,7 +196,7 @@ class SentinelFailoverModel(FailoverModel):
         return ElectionRecord(
             {each.name: time_us for each, time_us in candidates.items()},
             request,
-            is_handover=is_handover or selection.is_handover,
+            is_handover=is_handover or selection.has_handed_over,
             replaced=selection.old,
             suspect=Suspect(selection.old, self._suspected_us(selection)),
             outranked=frozenset(

@@ -9,6 +9,7 @@ from pyredis.base.quorum import majority
 from pyredis.config.kinds import quoted
 from pyredis.sentinel.configuration import DIRECTIVES
 from pyredis.sentinel.model.actions import Resolved
+from pyredis.sentinel.rules.monitoring import is_in_contact
 from pyredis.sentinel.server.kind import SentinelKind
 from pyredis.sentinel.server.service import SentinelNode
 from pyredis.testing.directives import as_text, directive_name, settings_of
@@ -283,10 +284,7 @@ class SentinelGroup(NamedGroup):
             if view.failover.is_active or view.primary.port != primary.port:
                 return f"{sentinel.name} has not finished the failover"
             # A later failover needs current reports of the replicas, and the votes of the peers.
-            seen = [each for each in view.members() if each.run_id and not each.is_down]
-            # Until the Sentinel has reconnected to a restarted node, it can decide that it is down.
-            linked = [each for each in seen if each.link.is_open and not each.link.is_disconnected]
-            ports = {sentinel.port, *(each.port for each in linked)}
+            ports = {sentinel.port, *(each.port for each in filter(is_in_contact, view.members()))}
             synced = {each.port for each in view.replicas.values() if each.report.is_synced}
             for node in (primary, *replicas, *near):
                 must_sync = node in replicas and not self._network.lag_ms(node._node)
