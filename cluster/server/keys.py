@@ -35,11 +35,12 @@ class SlotIndex(KeyIndex):
     __slots__ = ("by_slot", "ungrouped")
 
     def __init__(self, db: Database) -> None:
-        """Take over the plain index, keeping each key's position so that no SCAN misses one."""
+        """Take over the plain index."""
         super().__init__()
         index = all_keys(db)
         self.order = index.order
         self.stale = index.stale
+        self.scan_order = index.scan_order
         self.sweep_position = index.sweep_position
         self.by_slot: defaultdict[int, dict[bytes, None]] = defaultdict(dict)
         self.ungrouped = deque(db.data)  # the keys that may still be missing from ``by_slot``

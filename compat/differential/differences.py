@@ -16,8 +16,10 @@ from compat.differential import vectorsets
 from compat.differential.undefined import name
 from compat.replies import is_error, items
 from compat.specs import docs_facts, info_facts
+from pyredis.commands.args import INT64_MAX, canonical_integer
 from pyredis.commands.data.strings import COMPARISONS
 from pyredis.data.structures.lists import List
+from pyredis.data.structures.stream_groups import UNKNOWN
 from pyredis.data.structures.streams import Stream
 
 
@@ -113,6 +115,8 @@ def sent(argv: list[bytes], data: dict[bytes, Any], queued: bool) -> bool:
         or _from_the_end(argv)
         or _refills_lists(argv, data)
         or _may_only_forget(argv, data)
+        or _overflows(argv)
+        or _may_leave_a_counter(argv, None if queued else data)
     )
 
 
@@ -134,6 +138,8 @@ _STORING: Final = frozenset(
     b"GEORADIUSBYMEMBER".split()
 )
 _BITFIELD_WRITE: Final = re.compile(rb"OVERFLOW (\w+)|(?:SET|INCRBY) [IU](\d+) (#?)(\d+)")
+_FAR_BELOW: Final = re.compile(rb"SET (U\d+ \S+ -\d|I\d+ \S+ -\d{19})")
+_WRAPS: Final = re.compile(rb"\s*-0*[1-9]\d*")
 
 
 def _is_mishandled_set(argv: list[bytes]) -> bool:
@@ -184,6 +190,59 @@ def _may_only_forget(argv: list[bytes], data: dict[bytes, Any]) -> bool:
     stream = data.get(argv[1])
     groups = stream.groups.values() if isinstance(stream, Stream) else ()
     return any(entry_id not in stream for group in groups for entry_id, _ in group.pending.items())
+
+
+def _overflows(argv: list[bytes]) -> bool:
+    """Detect a number that wraps around in Redis 8.8, which then changes the wrong data.
+
+    These are the index of LSET, the TTL of RESTORE, a value far below the minimum in a saturating
+    BITFIELD, and a negative number such as -05 in a stream ID, an array index or a cursor.
+    """
+    words = [arg.upper() for arg in argv]
+    word, number = words[0] if words else b"", canonical_integer(b"".join(words[2:3])) or 0
+    if word == b"LSET":
+        return not -(1 << 31) <= number < 1 << 31
+    if word.startswith(b"RESTORE"):
+        return number > INT64_MAX - (1 << 42) and b"ABSTTL" not in words
+    if word == b"BITFIELD":
+        return b"SAT" in words and bool(_FAR_BELOW.search(b" ".join(words)))
+    if word.startswith(b"X"):
+        return any(_WRAPS.fullmatch(arg.partition(b"-")[2]) for arg in argv[1:])
+    has_unsigned = word.startswith(b"AR") or word.endswith(b"SCAN")
+    return has_unsigned and any(
+        _WRAPS.fullmatch(arg) and canonical_integer(arg) is None for arg in argv[1:]
+    )
+
+
+def _may_leave_a_counter(argv: list[bytes], data: dict[bytes, Any] | None) -> bool:
+    """Detect a request that moves a group or ``entries-added``. Redis then reports a wrong lag."""
+    words = [arg.upper() for arg in argv]
+    option = {b"XSETID": b"ENTRIESADDED", b"XCLAIM": b"LASTID"}.get(b"".join(words[:1]))
+    if option not in words[2:-1]:
+        return False
+    if data is None:
+        return True
+    stream = data.get(argv[1])
+    groups = stream.groups.values() if isinstance(stream, Stream) else ()
+    return any(group.entries_read != UNKNOWN for group in groups)
+
+
+def propagated_in_addition(requests: list[list[bytes]]) -> set[bytes]:
+    """Return the commands that only pyredis may propagate for these requests.
+
+    Redis tells its replicas neither that pending entries were read again, nor of a new consumer
+    that has claimed nothing.
+    """
+    names = set()
+    for argv in requests:
+        words = [arg.upper() for arg in argv]
+        if words[:1] in ([b"XCLAIM"], [b"XAUTOCLAIM"]):
+            names.add(b"XGROUP CREATECONSUMER")
+        elif words[:1] == [b"XREADGROUP"] and b"STREAMS" in words:
+            streams = words[words.index(b"STREAMS") + 1 :]
+            if set(streams[len(streams) // 2 :]) != {b">"}:
+                names.add(b"XCLAIM")
+    return names
 
 
 def _refills_lists(argv: list[bytes], data: dict[bytes, Any]) -> bool:

@@ -12,11 +12,12 @@ may differ, and pyredis sends the form of a command that the oldest replica unde
 
 from __future__ import annotations
 
-from itertools import zip_longest
+from collections import deque
+from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from compat.differential.sequences import Argv
-from compat.differential.undefined import SLACK_MS
+from compat.differential.undefined import SLACK_MS, name
 from compat.replies import Incomplete, parse, parse_all
 from pyredis.protocol.client.blocking import Connection, Target
 
@@ -94,23 +95,29 @@ class ReplicaTap(Connection):
 
 
 def difference(
-    expected: list[Propagated], got: list[Propagated], has_pops: bool = False
+    expected: list[Propagated],
+    got: list[Propagated],
+    has_pops: bool = False,
+    additional: Collection[bytes] = (),
 ) -> tuple[Propagated | None, Propagated | None] | None:
     """Return the first pair of commands that differ, or None if the streams are equivalent.
 
     An element of the pair is None if its stream has ended. With ``has_pops``, members were chosen
-    at random, so those of SREM are compared by their number only.
+    at random, so those of SREM are compared by their number only. ``got`` may have more of the
+    commands that ``additional`` names, and the transactions that these need.
     """
     if expected == got:
         return None
     if has_pops:
         expected, got = ([*map(_counted, stream)] for stream in (expected, got))
-    for one, other in zip_longest(map(_outcome, expected), map(_outcome, got)):
-        if one is None or other is None:
+    missing = deque(map(_outcome, expected))
+    for other in map(_outcome, got):
+        one = missing[0] if missing else None
+        if one is not None and (_as_hset(one) == other or _equivalent(one, other)):
+            missing.popleft()
+        elif not additional or name(other.argv) not in (*additional, *_FRAME):
             return one, other
-        if _as_hset(one) != other and not _equivalent(one, other):
-            return one, other
-    return None
+    return (missing[0], None) if missing else None
 
 
 def _counted(each: Propagated) -> Propagated:

@@ -418,7 +418,9 @@ class DifferentialTester:
         self, follower: Follower, got: list[propagation.Propagated], steps: list[Step]
     ) -> None:
         """Compare the commands that the servers have propagated to their replicas."""
-        found = propagation.difference(follower.propagated, got, b"SPOP" in _words(steps))
+        has_pops = b"SPOP" in _words(steps)
+        more = _additional(follower, steps)
+        found = propagation.difference(follower.propagated, got, has_pops, more)
         if found is not None:
             one, other = found
             argv = (other or one or got[0]).argv
@@ -439,6 +441,8 @@ class DifferentialTester:
     def _statistics(self, follower: Follower, counts: list[int], steps: list[Step]) -> None:
         hits = all(undefined.hits_counted(argv) for step in steps for argv in step.commands)
         for name, expected, got in zip(STATISTICS, follower.counts, counts, strict=True):
+            if "changes" in name and got > expected and b"XCLAIM" in _additional(follower, steps):
+                continue  # Reading pending entries again is a change only in pyredis.
             if expected != got and (hits or "hits" not in name):
                 raise Difference(follower.name, 0, [name.encode()], expected, got, "statistics")
 
@@ -479,11 +483,18 @@ class DifferentialTester:
                 self._check_reply(follower, 0, argv, expected, got, "dataset")
 
 
-def _words(steps: list[Step]) -> set[bytes]:
-    """Return the names of the commands in a sequence, including those that its scripts call."""
+def _requests(steps: list[Step]) -> list[Argv]:
+    """Return the requests of a sequence, including those that its scripts call."""
     sent = [argv for step in steps for argv in step.commands]
-    called = [each for argv in sent for each in inside(argv)[0]]
-    return {argv[0].upper() for argv in sent + called if argv}
+    return sent + [each for argv in sent for each in inside(argv)[0]]
+
+
+def _words(steps: list[Step]) -> set[bytes]:
+    return {argv[0].upper() for argv in _requests(steps) if argv}
+
+
+def _additional(follower: Follower, steps: list[Step]) -> set[bytes]:
+    return set() if follower.ours else differences.propagated_in_addition(_requests(steps))
 
 
 def _without_script(argv: Argv, reply: Any) -> Any:

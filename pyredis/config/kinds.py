@@ -62,12 +62,6 @@ def as_words(*words: str) -> str:
     return " ".join(each if re.fullmatch(r"[!#-&(-~]+", each) else quoted(each) for each in words)
 
 
-def _wrap(number: int, bits: int) -> int:
-    """Truncate `number` to a two's complement integer of `bits` bits."""
-    half = 1 << (bits - 1)
-    return (number + half) % (1 << bits) - half
-
-
 def _lenient(word: str) -> int | None:
     """Parse a 64-bit integer, saturating on overflow. Return 0 for "" and None if invalid."""
     return parse_saturating(encode(word)) if word else 0
@@ -190,10 +184,9 @@ class Memory(Integer):
 
     def number(self, word: str) -> int:
         try:
-            number = parse_memory(word)
+            return parse_memory(word)
         except ValueError as error:
             raise ConfigError(self.expected) from error
-        return number if self.high > LONG_MAX else _wrap(number, 64)
 
     def written(self, value: int) -> str:
         for unit, size in (("gb", 1 << 30), ("mb", 1 << 20), ("kb", 1 << 10)):
@@ -369,7 +362,7 @@ class SavePoints(Kind[tuple[SavePoint, ...]]):
         ]
         if 2 * len(points) != len(words):
             raise ConfigError("Invalid save parameters")
-        return tuple(SavePoint(seconds, _wrap(changes, 32)) for seconds, changes in points)
+        return tuple(points)
 
     def load(
         self, words: Sequence[str], current: tuple[SavePoint, ...], first: bool
@@ -439,8 +432,8 @@ class OutputBufferLimits(Kind[BufferLimits]):
     def _limit(self, hard: str, soft: str, seconds: str) -> BufferLimit:
         number = _lenient(seconds)
         try:
-            if number is not None and _wrap(number, 32) >= 0:
-                return BufferLimit(parse_memory(hard), parse_memory(soft), _wrap(number, 32))
+            if number is not None and number >= 0:
+                return BufferLimit(parse_memory(hard), parse_memory(soft), number)
         except ValueError:
             pass
         raise ConfigError(

@@ -10,6 +10,7 @@ from typing import Final
 
 REDIS_VALUES: Final[Mapping[str, str]] = {
     "ha-extensions": "none",
+    "search-max-prefix-expansions": "200",
     "startup-guard": "no",
 }
 """By directive, the value with which pyredis does what Redis does, as in redis.conf."""

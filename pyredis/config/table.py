@@ -401,7 +401,9 @@ class Settings:
     # -- search
     search_default_dialect: int = number(1, 1, 2, note="Dialects 3 and 4 are not supported.")
     search_default_scorer: Scorer = choice("BM25STD")
-    search_max_prefix_expansions: int = number(200, 1)
+    search_max_prefix_expansions: int = number(
+        INT_MAX, 1, note="Redis has 200, and omits the hits of all further terms."
+    )
     search_max_search_results: int = number(1_000_000)
     search_min_prefix: int = number(2, 1)
     search_on_timeout: Literal["fail"] = choice(

@@ -209,8 +209,8 @@ def record_effects(engine: Engine, db_index: int, entry: Entry, argv: list[bytes
         # Inside EXEC or a script, deliver the keyspace events now. They then stay in order with the
         # messages of a later PUBLISH.
         engine.notify_changes()
-    if engine.tracking.clients and entry.reads_keys:
-        engine.track_read_keys(entry, argv)
+    if engine.running is not None and engine.running.tracker is not None and entry.reads_keys:
+        engine.track_read_keys(entry.keys(argv))
 
 
 def count_failure(engine: Engine, entry: Entry, error: Error) -> Error:

@@ -13,17 +13,16 @@ import re
 from typing import Final
 
 _NUMBER: Final = re.compile(rb"[ \t-\r]*+([+-]?)(?=[0-9])0*+([0-9]*+)")
-_CANONICAL_NEGATIVE: Final = re.compile(rb"-[1-9][0-9]{0,18}")
 _DIGITS_MAX: Final = 20  # of 2**64 - 1
 _INT64_MAX: Final = (1 << 63) - 1
 _UINT64_MAX: Final = (1 << 64) - 1
 
 
-def parse_unsigned(text: bytes) -> int | None:
-    """Parse an unsigned 64-bit integer as strtoull does; return None if the text is invalid.
+def parse_unsigned(text: bytes, *, is_replay: bool = False) -> int | None:
+    """Parse an unsigned 64-bit integer as strtoull does; return None if it is invalid or negative.
 
-    A negative number wraps around, except that a canonical one within the signed 64-bit range is
-    rejected. So "-05" gives 2**64 - 5, and "-5" gives None.
+    Redis rejects only the canonical form of a negative number, and takes "-05" for 2**64 - 5. With
+    ``is_replay``, which is for a command of the primary or the AOF, so does this function.
     """
     if text.isdigit() and len(text) <= _DIGITS_MAX:
         number = int(text)
@@ -34,11 +33,9 @@ def parse_unsigned(text: bytes) -> int | None:
     number = int(found[2] or b"0")
     if number > _UINT64_MAX:
         return None
-    if found[1] != b"-":
+    if found[1] != b"-" or not number:
         return number
-    if number <= _INT64_MAX + 1 and _CANONICAL_NEGATIVE.fullmatch(text):
-        return None
-    return -number & _UINT64_MAX
+    return -number & _UINT64_MAX if is_replay else None
 
 
 def parse_saturating(text: bytes) -> int | None:

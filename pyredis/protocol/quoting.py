@@ -116,11 +116,10 @@ _UNITS = {
 def parse_memory(text: str) -> int:
     """Parse a memory size such as `100mb`, `1g` or `512` into bytes (`k` is 1000, `kb` is 1024).
 
-    As in Redis, a missing number is zero and the result is an unsigned 64-bit integer: too many
-    digits saturate, and overflow from the unit wraps around. Raises ValueError for invalid text.
+    As in Redis, a missing number is zero, and the result saturates at the largest unsigned 64-bit
+    integer. Raises ValueError for invalid text.
     """
     found = _MEMORY.fullmatch(text)
     if found is None or len(found[1]) > 127:
         raise ValueError("argument must be a memory value")
-    number = min(int(found[1] or 0), (1 << 64) - 1)
-    return number * _UNITS[(found[2] or "b").lower()] & ((1 << 64) - 1)
+    return min(int(found[1] or 0) * _UNITS[(found[2] or "b").lower()], (1 << 64) - 1)

@@ -123,7 +123,7 @@ class Calls:
                     if ks.is_packing_due:  # a script may create a million keys
                         ks.pack_queues()
                 if run.caller.tracker is not None and entry.reads_keys:
-                    engine.track_read_keys(entry, [name, *args])
+                    engine.track_read_keys(entry.keys([name, *args]))
                 if end_ns > scripting.deadline_ns and scripting.on_deadline(end_ns):
                     return END, 0
                 kind = type(reply)

@@ -18,8 +18,6 @@ from typing import TYPE_CHECKING, Any, Final
 from xxhash import xxh3_64_intdigest
 
 from pyredis.commands.data.scanning import parse_scan
-from pyredis.data.keyspace.indexes import all_keys
-from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.sets import INTSET
 from pyredis.testing import current
 
@@ -127,8 +125,6 @@ class Order:
         return list(self._pairs(hgetall, ctx, key).values())
 
     def _scan(self, handler: Handler, ctx: Context, *args: bytes) -> Any:
-        if ctx.db.indexes.keys is None:  # no cursor points into it yet, so the pages can be mixed
-            all_keys(ctx.db).order.sort(key=self._rank)
         cursor, page = handler(ctx, *args)
         return [cursor, sorted(page, key=self._rank)]
 
@@ -138,8 +134,6 @@ class Order:
         value = _value(ctx, key)
         if not _is_hashed(ctx, value):
             return handler(ctx, key, *args)
-        if getattr(value, "index", False) is None:
-            value.index = KeyIndex(sorted(value._keys(), key=self._rank))
         cursor, page = handler(ctx, key, *args)
         has_values = (
             no_values and parse_scan(args[1:], allow_type=False, no_values=no_values).values

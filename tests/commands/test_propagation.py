@@ -7,23 +7,18 @@ new command is tested without a change here, unless it needs arguments that cann
 from __future__ import annotations
 
 from random import Random
-from typing import Any
 
 import pytest
 
 from compat.differential.generate import Template
-from compat.differential.propagation import NO_DATABASE, FeedTap
-from compat.wire import ReplyError
 from pyredis.commands.table import command_table
-from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.engine.context import Context
 from pyredis.protocol.specs.registry import Entry
+from tests.commands.propagation import Pair
 from tests.modules.examples import EXAMPLES as FAMILY_EXAMPLES
-from tests.support import EngineClient, new_client
 
 REQUESTS_MIN = 12
 REQUESTS_MAX = 1000  # for a command of which no request has had an effect yet
-REPLICA_LAG_MS = 1500
 
 WRITES = [entry for entry in command_table().all(with_families=True) if "write" in entry.spec.flags]
 NEEDS_A_NETWORK = {"MIGRATE", "TRIMSLOTS"}  # see test_migrate.py and test_atomic_migration.py
@@ -52,66 +47,10 @@ SCRIPTS = {
     "RESTORE": "SET k v; DUMP k; RESTORE copy 5000 CHUNK",
     "RESTORE-ASKING": "SET k v; DUMP k; RESTORE-ASKING copy 5000 CHUNK",
     "XADD": "XADD k * a 1; XADD k MAXLEN ~ 1 * a 2",
-    # As in Redis, reading a consumer's history changes delivery counts only on the primary.
-    "XREADGROUP": "XREADGROUP GROUP g1 c2 CLAIM 0 STREAMS stream:1 >",
+    "XREADGROUP": """XREADGROUP GROUP g1 c2 CLAIM 0 STREAMS stream:1 >;
+        XREADGROUP GROUP g1 c2 STREAMS stream:1 0""",
 }
 """Scripts that replace the generated requests of a command. The last request must be a write."""
-
-LIBRARY = "#!lua name=library\nredis.register_function('f', function() end)"
-
-
-class Pair:
-    """A primary, and a replica that runs what the primary propagates."""
-
-    def __init__(self) -> None:
-        self.primary = new_client()
-        self.tap = FeedTap()
-        self.primary.engine.feeds.append(self.tap)
-        self.primary.engine.update_observers()
-        self.replica = new_client()
-        self.replica.engine.rng.seed("replica")
-        self.replica.clock.advance(REPLICA_LAG_MS)
-        self.replica.session.trusted = True
-        self.replica.engine.ks.ignore_expiry = True
-        self.has_propagated = False  # whether the latest request has propagated anything
-
-    def run(self, *request: Any) -> Any:
-        """Run a request, assert that both servers have the same data, and return the reply."""
-        self.primary.send(*request)
-        replies = self.primary.replies()
-        if not replies:  # The client is blocked.
-            self.primary.engine.disconnect(self.primary.session)
-            self.primary = self.primary.another()
-        propagated = self.tap.commands()
-        self.has_propagated = bool(propagated)
-        for db, argv in propagated:
-            if db != NO_DATABASE:
-                reply = self.replica(*argv)
-                assert not isinstance(reply, ReplyError), f"A replica refuses {argv}: {reply}"
-        if state(self.replica) != state(self.primary):
-            pytest.fail(
-                f"A replica has other data than its primary after {list(request)}.\n"
-                f"It was sent {[argv for _, argv in propagated]}.\n"
-                "Report each change with ctx.db.changed. If the effect depends on chance or on the "
-                "clock, also call ctx.propagate with a command that does not, such as a SET of the "
-                'result. See "Add a command" in CONTRIBUTING.md.'
-            )
-        return replies[0] if replies else None
-
-    def run_script(self, script: str) -> None:
-        reply = None
-        for request in script.split(";"):
-            chunk = reply if isinstance(reply, list) else [reply]
-            placeholders = {"CHUNK": chunk, "LIBRARY": [LIBRARY]}
-            words = []
-            for word in request.split():
-                words += placeholders.get(word, [word])
-            reply = self.run(*words)
-            assert not isinstance(reply, ReplyError), request
-
-
-def state(client: EngineClient) -> tuple[str, int]:
-    return fingerprint(client.engine.ks.dbs), client.node.scripting.number_of_functions
 
 
 def check_command(entry: Entry, pair: Pair) -> None:

@@ -67,7 +67,7 @@ def test_dirty_counter_counts_changes(client: EngineClient) -> None:
     client("XGROUP", "CREATE", "s", "g", "0")
     for request, changes in (
         ("GROUP g a COUNT 1 STREAMS s >", 2),  # one for the new consumer, one for the delivery
-        ("GROUP g a STREAMS s 0", 0),
+        ("GROUP g a STREAMS s 0", 1),
         ("GROUP g a STREAMS s 9", 0),
         ("GROUP g b STREAMS s 0", 1),
         ("GROUP g b STREAMS s >", 1),
@@ -255,7 +255,11 @@ def test_deliveries_are_propagated(client: EngineClient) -> None:
         ["0:MULTI", "0:XGROUP SETID s g 3-0 ENTRIESREAD 3", "0:XGROUP CREATECONSUMER s g b",
          "0:EXEC"],
     )  # fmt: skip
-    assert observer.after(*old.format("a").split()) == ([], [])
+    again = f"0:XCLAIM s g a 0 {{}} TIME {now_ms} RETRYCOUNT 2 FORCE JUSTID LASTID 3-0"
+    assert observer.after(*old.format("a").split()) == (
+        [],
+        ["0:MULTI", again.format("1-0"), again.format("2-0"), "0:EXEC"],
+    )
     assert observer.after(*old.format("c").split()) == (created, [consumer + "c"])
     assert observer.after(*new.format("c", 9).split())[1][-2] == (
         "0:XGROUP SETID s g 6-0 ENTRIESREAD 6"

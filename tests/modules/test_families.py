@@ -128,10 +128,10 @@ def test_search_prints_its_names_in_upper_case() -> None:
 def test_acl_rules_apply(family: Family, server: EngineClient, example: Example) -> None:
     read, change = example.read.split(), example.change.split()
     expected = {f"~* +{change[0]}": [False, True], "~other +@all": [False, False]}
-    if family is VECTOR_SETS:  # As in Redis, they have no category, and every key is written.
+    if family is VECTOR_SETS:  # As in Redis, reads have no category, and every key is written.
         expected |= {
-            "~* +@read +@write": [False, False],
-            "~* +@all -@write": [True, True],
+            "~* +@read +@write": [False, True],
+            "~* +@all -@write": [True, False],
             "%R~* +@all": [False, False],
         }
     else:

@@ -112,7 +112,7 @@ def test_quote_escapes_special_bytes() -> None:
         ("3gb", 3 << 30),
         ("mb", 0),
         ("9" * 30, (1 << 64) - 1),
-        ("18446744073709551615gb", (1 << 64) - (1 << 30)),
+        ("18446744073709551615gb", (1 << 64) - 1),
     ],
 )
 def test_parse_memory_accepts_units(text: str, size: int) -> None:

@@ -28,12 +28,8 @@ def diverges_in_redis(argv: Argv) -> bool:
     """Return whether a request, or the command that it passes to a script, is not replicated.
 
     PFDEBUG and the encoding limits of CONFIG SET change how a value is stored on one server only.
-    XREADGROUP with an ID other than ``>`` increments delivery counts without propagating them.
     """
     words = [arg.upper() for arg in argv]
-    if b"XREADGROUP" in words and b"STREAMS" in words:
-        keys_and_ids = words[words.index(b"STREAMS") + 1 :]
-        return set(keys_and_ids[len(keys_and_ids) // 2 :]) != {b">"}
     return b"PFDEBUG" in words or b"CONFIG" in words or any(b"set_repl" in arg for arg in argv)
 
 

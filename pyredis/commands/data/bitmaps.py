@@ -46,7 +46,6 @@ _BLANK: Final = {1: bytes(_PIECE_BYTES), 0: b"\xff" * _PIECE_BYTES}
 _LITTLE: Final[Iterator[Literal["little"]]] = repeat("little")  # an argument for map
 _INVERTED: Final = bytes(range(255, -1, -1))
 
-_UINT64_MAX: Final = (1 << 64) - 1
 _NUMBER_SIGN: Final = ord("#")
 
 _BAD_OFFSET: Final = "ERR bit offset is not an integer or out of range"
@@ -395,6 +394,7 @@ class _Step:
     last: int
     operand: int
     overflow: bytes
+    at: int  # the position of the operation among the words after the key
 
     def load(self, value: Bytes) -> int:
         """Read the field from a string; bits past the end of the string are zero."""
@@ -428,9 +428,13 @@ class _Step:
             return self.wrap(number)
         if self.overflow == b"FAIL":
             return None
-        # As in Redis, where max - value wraps at 64 bits: a SET that far below stores the maximum.
-        beyond = self.operation == b"SET" and low < 0 and high - number > INT64_MAX
-        return low if number < low and not beyond else high
+        return low if number < low else high
+
+    @property
+    def overflows_in_redis(self) -> bool:
+        """For a SET below the minimum: whether Redis wraps at 64 bits, and stores the maximum."""
+        is_far_below = self.minimum + self.mask - self.operand > INT64_MAX
+        return self.overflow == b"SAT" and (self.minimum == 0 or is_far_below)
 
 
 _ARGUMENTS: Final = {b"GET": 2, b"SET": 3, b"INCRBY": 3, b"OVERFLOW": 1}
@@ -471,7 +475,7 @@ def _parse_steps(ctx: Context, words: tuple[bytes, ...]) -> tuple[list[_Step], i
                 operand = integer(words[at + 3])
                 if last > last_written:
                     last_written = last
-            steps.append(_Step(operation, minimum, mask, offset, last, operand, overflow))
+            steps.append(_Step(operation, minimum, mask, offset, last, operand, overflow, at))
         at += 1 + count
     return steps, last_written
 
@@ -500,6 +504,7 @@ def bitfield(ctx: Context, key: bytes, *words: bytes) -> Reply:
     buffer, grown = _editable_to(ctx, key, last_written)
     replies: list[int | None] = []
     changes = 0
+    corrected: list[bytes] | None = None
     for step in steps:
         old = step.load(buffer)
         if step.operation == b"GET":
@@ -508,9 +513,13 @@ def bitfield(ctx: Context, key: bytes, *words: bytes) -> Reply:
         if step.operation == b"INCRBY":
             new = step.fit(old + step.operand)
         else:
-            # For an unsigned field, SET reinterprets a negative number as unsigned 64-bit.
-            operand = step.operand if step.minimum < 0 else step.operand & _UINT64_MAX
-            new = step.fit(operand)
+            new = step.fit(step.operand)
+            if step.operand < step.minimum and step.overflows_in_redis:
+                if ctx.session.trusted:
+                    new = step.minimum + step.mask
+                else:  # Replicas get an operand that needs no saturation.
+                    corrected = corrected or list(words)
+                    corrected[step.at + 3] = b"%d" % step.minimum
         if new is None:
             replies.append(None)
             continue
@@ -521,6 +530,8 @@ def bitfield(ctx: Context, key: bytes, *words: bytes) -> Reply:
     # Unlike Redis, count a string that only grew as changed, or replicas and the AOF would miss it.
     if changes or grown:
         ctx.db.changed(key, "setbit", changes or 1)
+        if corrected:
+            ctx.propagate(b"BITFIELD", key, *corrected)
     return replies
 
 

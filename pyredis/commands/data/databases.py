@@ -140,6 +140,7 @@ def swapdb(ctx: Context, index1: bytes, index2: bytes) -> Reply:
             ctx.engine.watches.touch_all(dbs[one], dbs[other])
             ctx.engine.watches.touch_all(dbs[other], dbs[one])
         dbs[one].exchange(dbs[other])
+        ctx.engine.tracking.flush()
     ctx.ks.dirty += 1
     ctx.propagate(b"SWAPDB", index1, index2)
     return OK

@@ -124,14 +124,14 @@ def _restore(
     if expiry_ms < 0:
         raise Error("ERR Invalid TTL value, must be >= 0")
     value = _decode(ctx, payload)
+    if expiry_ms and not options.absolute:
+        expiry_ms += ctx.now_ms
+        if expiry_ms > INT64_MAX:
+            raise Error("ERR invalid expire time in 'restore' command")
 
     old = db.remove(key) if options.replace else None
     if old is not None and ctx.config.lazyfree_lazy_server_del:
         ctx.ks.free(old)
-    if expiry_ms and not options.absolute:
-        expiry_ms += ctx.now_ms
-        if expiry_ms > INT64_MAX:  # Redis' sum overflows, and so lies in the past.
-            expiry_ms -= 1 << 64
     if expiry_ms and expiry_ms <= ctx.now_ms and ctx.ks.may_expire and not ctx.ks.ignore_expiry:
         if old is not None:
             ctx.propagate(b"UNLINK" if ctx.config.lazyfree_lazy_server_del else b"DEL", key)

@@ -148,10 +148,11 @@ def _send_requests(
     """
     name = host.decode("utf-8", "surrogateescape")
     lines: list[bytes] = []
+    number = leading_integer(port)
+    if not 0 <= number < 1 << 16:  # The resolver would use the low 16 bits: another server's port.
+        raise Error("IOERR error or timeout writing to target instance")
     try:
-        connection = ctx.engine.host.dial(
-            name, leading_integer(port), timeout_ms, tls=ctx.config.tls_cluster
-        )
+        connection = ctx.engine.host.dial(name, number, timeout_ms, tls=ctx.config.tls_cluster)
     except LookupError:
         raise Error("IOERR error or timeout connecting to the client") from None
     except (OSError, OverflowError):

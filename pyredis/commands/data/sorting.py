@@ -76,6 +76,7 @@ class Options:
     desc: bool = False
     alpha: bool = False
     store: bytes | None = None
+    pattern_keys: list[bytes] | None = None  # collects the keys that BY and GET read
 
 
 @command(
@@ -114,7 +115,13 @@ def sort(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
 )
 def sort_ro(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
     """Sorts as SORT does, but never stores, so replicas may run it."""
-    return _run(ctx, key, _parse(ctx, args, may_store=False))
+    options = _parse(ctx, args, may_store=False)
+    if ctx.engine.tracking.clients:
+        options.pattern_keys = []
+    found = _run(ctx, key, options)
+    if options.pattern_keys:
+        ctx.engine.track_read_keys(options.pattern_keys)  # The reply depends on them, too.
+    return found
 
 
 def _parse(ctx: NodeContext, args: tuple[bytes, ...], *, may_store: bool) -> Options:
@@ -193,7 +200,7 @@ def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
         elements = _sorted(ctx, elements, options)[start:stop]
     if not options.gets:
         return list(elements)
-    gets = [_pattern(ctx, get) for get in options.gets]
+    gets = [_pattern(ctx, get, options) for get in options.gets]
     return [get(element) for element in elements for get in gets]
 
 
@@ -231,7 +238,7 @@ def _sorted(ctx: Context, elements: list[bytes], options: Options) -> list[bytes
             return sorted(elements, reverse=desc)
         weights = _numbers(elements)
     else:
-        weight = _pattern(ctx, options.by)
+        weight = _pattern(ctx, options.by, options)
         found = [weight(element) for element in elements]
         if options.alpha:
             # False sorts before True, so elements without a weight come first.
@@ -251,7 +258,7 @@ def _numbers(texts: list[bytes]) -> list[float]:
         raise Error(_NO_DOUBLE) from None
 
 
-def _pattern(ctx: Context, pattern: bytes) -> Callable[[bytes], bytes | None]:
+def _pattern(ctx: Context, pattern: bytes, options: Options) -> Callable[[bytes], bytes | None]:
     """Return a function that maps an element to the value a BY or GET pattern refers to.
 
     The pattern is ``#`` (the element itself) or ``prefix*suffix[->field]``. The function returns
@@ -271,6 +278,8 @@ def _pattern(ctx: Context, pattern: bytes) -> Callable[[bytes], bytes | None]:
     def look_up(element: bytes) -> bytes | None:
         key = prefix + element + name
         value = read(key)
+        if options.pattern_keys is not None:
+            options.pattern_keys.append(key)
         if arrow:
             return visible(ctx.db, key, value, hash_field) if type(value) is Hash else None
         if type(value) is int:

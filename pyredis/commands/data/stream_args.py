@@ -20,36 +20,36 @@ _ENDS: Final = {b"-": 0, b"+": ID_MAX}
 # IDs
 
 
-def exact_id(arg: bytes) -> int:
+def exact_id(arg: bytes, *, is_replay: bool = False) -> int:
     """Parse a stream ID; the sequence number defaults to 0. Raises Error for ``-`` and ``+``."""
-    entry_id = parse_id(arg)
+    entry_id = parse_id(arg, is_replay=is_replay)
     if entry_id is None:
         raise Error(INVALID_ID)
     return entry_id
 
 
-def exact_ids(args: Iterable[bytes]) -> list[int]:
+def exact_ids(ctx: Context, args: Iterable[bytes]) -> list[int]:
     """Parse several IDs as ``exact_id`` does, all before any of them is used.
 
     Raises Error for an invalid ID.
     """
     ids = []
     for arg in args:
-        entry_id = parse_id(arg)
+        entry_id = parse_id(arg, is_replay=ctx.session.trusted)
         if entry_id is None:
             raise Error(INVALID_ID)
         ids.append(entry_id)
     return ids
 
 
-def any_id(arg: bytes, seq_missing: int = 0) -> int:
+def any_id(arg: bytes, seq_missing: int = 0, *, is_replay: bool = False) -> int:
     """Parse a stream ID, or ``-`` and ``+`` for the lowest and highest possible IDs.
 
     Raises Error for an invalid ID.
     """
     entry_id = _ENDS.get(arg)
     if entry_id is None:
-        entry_id = parse_id(arg, seq_missing)
+        entry_id = parse_id(arg, seq_missing, is_replay=is_replay)
         if entry_id is None:
             raise Error(INVALID_ID)
     return entry_id
@@ -151,6 +151,7 @@ def touch_consumer(
     consumer = group.consumers.get(name)
     if consumer is not None:
         consumer.seen_ms = ctx.now_ms
+        ctx.db.notify(key, "unwatched")  # XINFO shows that time
         return consumer, False
     consumer = group.consumers[name] = Consumer(name, ctx.now_ms)
     ctx.db.changed(key, "xgroup-createconsumer")
@@ -189,9 +190,9 @@ def propagate_group_position(
     ctx: Context, key: bytes, name: bytes, stream: Stream, group: ConsumerGroup
 ) -> None:
     """Propagate a group's last delivered ID and entries-read counter as an XGROUP SETID."""
-    if ctx.ks.replays_exactly:
-        # XGROUP SETID limits the counter on the followers, so the leader must limit its own too.
-        group.entries_read = min(group.entries_read, stream.entries_added)
+    # XGROUP SETID limits the counter on the replicas, so the primary must limit its own too.
+    if group.entries_read > stream.entries_added:
+        group.entries_read = stream.entries_added
     if ctx.ks.has_feeds:
         last_id = format_id(group.last_id)
         count = b"%d" % group.entries_read

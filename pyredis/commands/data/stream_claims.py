@@ -34,6 +34,7 @@ from pyredis.commands.data.stream_args import (
 from pyredis.data.keyspace.database import WRONGTYPE
 from pyredis.data.structures.stream_groups import (
     COUNT_MAX,
+    UNKNOWN,
     ConsumerGroup,
     Nack,
     Pending,
@@ -68,7 +69,7 @@ def xack(ctx: Context, key: bytes, name: bytes, *ids: bytes) -> Reply:
     if group is None:
         return 0
     acknowledged = 0
-    for entry_id in exact_ids(ids):
+    for entry_id in exact_ids(ctx, ids):
         if group.forget(entry_id):
             acknowledged += 1
     if acknowledged:
@@ -96,7 +97,7 @@ def xnack(ctx: Context, key: bytes, name: bytes, mode: bytes, *args: bytes) -> R
     mode = mode.upper()
     if mode not in (b"SILENT", b"FAIL", b"FATAL"):
         raise Error("ERR mode must be SILENT, FAIL, or FATAL")
-    ids, retry_count, force = _nack_options(args)
+    ids, retry_count, force = _nack_options(ctx, args)
     if retry_count is None and mode == b"FATAL":
         retry_count = COUNT_MAX
     released = 0
@@ -116,7 +117,7 @@ def xnack(ctx: Context, key: bytes, name: bytes, mode: bytes, *args: bytes) -> R
     return released
 
 
-def _nack_options(args: Sequence[bytes]) -> tuple[list[int], int | None, bool]:
+def _nack_options(ctx: Context, args: Sequence[bytes]) -> tuple[list[int], int | None, bool]:
     """Return the IDs, the RETRYCOUNT or None, and whether FORCE is given."""
     ids: Sequence[bytes] = ()
     retry_count = None
@@ -143,7 +144,7 @@ def _nack_options(args: Sequence[bytes]) -> tuple[list[int], int | None, bool]:
         at += 1
     if not ids:
         raise Error("ERR syntax error, expected IDS keyword")
-    return exact_ids(ids), retry_count, force
+    return exact_ids(ctx, ids), retry_count, force
 
 
 # Listing
@@ -237,10 +238,13 @@ class _Claim:
         self.stream = stream
         self.group = group
         ctx.propagate_nothing()
-        self.consumer, is_new = touch_consumer(ctx, key, group, by)
-        if is_new and ctx.ks.replays_exactly:  # It may claim nothing.
-            propagate_consumer(ctx, key, name, self.consumer)
+        self.consumer, self._is_new = touch_consumer(ctx, key, group, by)
         self.is_propagated = False
+
+    def finish(self) -> None:
+        """Propagate a new consumer that has claimed nothing, so that no XCLAIM creates it."""
+        if self._is_new and not self.consumer.pending:
+            propagate_consumer(self.ctx, self.key, self.name, self.consumer)
 
     def drop(self, entry_id: int, nack: Nack, written: bytes = b"") -> None:
         """Remove a deleted entry from the PEL. ``written`` is its ID as the client spelled it."""
@@ -251,9 +255,7 @@ class _Claim:
         self, entry_id: int, nack: Nack, time_ms: int, delivered: int, written: bytes = b""
     ) -> None:
         """Assign a pending entry to the consumer, with this delivery time and delivery count."""
-        self.group.transfer(entry_id, nack, self.consumer)
-        nack.time_ms = time_ms
-        nack.delivered = delivered
+        self.group.redeliver(entry_id, nack, self.consumer, time_ms, delivered)
         self.consumer.active_ms = self.ctx.now_ms
         self._record_change(entry_id, nack, written)
 
@@ -286,10 +288,11 @@ def xclaim(
     """Transfers ownership of pending entries to a consumer, and returns them."""
     stream, group = find_group(ctx.db.read_as(key, Stream), key, name)
     idle_ms = max(0, integer(min_idle_time, "ERR Invalid min-idle-time argument for XCLAIM"))
-    options = _ClaimOptions(ctx.now_ms, args)
+    options = _ClaimOptions(ctx, args)
     position_changed = options.last_id > group.last_id
     if position_changed:
         group.last_id = options.last_id
+        group.entries_read = UNKNOWN  # It belongs to the old position.
     claim = _Claim(ctx, key, name, stream, group, by)
     claimed: list[Reply] = []
     for entry_id, written in zip(options.ids, args, strict=False):
@@ -309,6 +312,7 @@ def xclaim(
             delivered = nack.delivered if options.just_id else saturating_increment(nack.delivered)
         claim.take(entry_id, nack, options.time_ms, delivered, written)
         claimed.append(claim.reply_for(entry_id, only_id=options.just_id))
+    claim.finish()
     if position_changed and not claim.is_propagated:
         ctx.db.changed_silently(key)
         propagate_group_position(ctx, key, name, stream, group)
@@ -318,7 +322,8 @@ def xclaim(
 class _ClaimOptions:
     """The parsed IDs and options of XCLAIM. Options start at the first non-ID argument."""
 
-    def __init__(self, now_ms: int, args: Sequence[bytes]) -> None:
+    def __init__(self, ctx: Context, args: Sequence[bytes]) -> None:
+        now_ms = ctx.now_ms
         self.ids: list[int] = []
         self.time_ms = now_ms
         self.retry_count: int | None = None
@@ -326,7 +331,7 @@ class _ClaimOptions:
         self.last_id = 0
         at = 0
         while at < len(args):
-            entry_id = parse_id(args[at])
+            entry_id = parse_id(args[at], is_replay=ctx.session.trusted)
             if entry_id is None:
                 break
             self.ids.append(entry_id)
@@ -412,6 +417,7 @@ def xautoclaim(
             delivered = nack.delivered if just_id else saturating_increment(nack.delivered)
             claim.take(entry_id, nack, ctx.now_ms, delivered)
             claimed.append(claim.reply_for(entry_id, only_id=just_id))
+    claim.finish()
     return [cursor, claimed, deleted]
 
 

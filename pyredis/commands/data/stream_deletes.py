@@ -58,7 +58,7 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
         return [_NOTHING] * len(ids)
     replies: list[Reply] = []
     forgotten = 0
-    for entry_id in exact_ids(ids):
+    for entry_id in exact_ids(ctx, ids):
         if policy == DELETE_REFERENCES:
             forgotten += stream.forget(entry_id)
         if policy == ACKNOWLEDGED and stream.is_referenced(entry_id):
@@ -89,7 +89,7 @@ def xackdel(ctx: Context, key: bytes, name: bytes, *args: bytes) -> Reply:
     replies: list[Reply] = []
     length = stream.length
     acknowledged = 0
-    for entry_id in exact_ids(ids):
+    for entry_id in exact_ids(ctx, ids):
         if not group.forget(entry_id):
             replies.append(_NOTHING)
             continue

@@ -9,7 +9,7 @@ last delivered ID, which advances with each delivery. Given an actual ID, it ret
 The CLAIM option adds the work of XAUTOCLAIM. Entries that have been idle for the given time are
 returned first, longest idle first. Every entry then has two extra numbers, its idle time and its
 previous delivery count (both 0 for new entries). A blocked client is retried when the next pending
-entry has been idle long enough. CLAIM scans all of the group's pending entries.
+entry has been idle long enough.
 
 A consumer is created on its first read. A client blocked on a group gets an error if the group or
 the key is deleted.
@@ -17,7 +17,8 @@ the key is deleted.
 A delivery is propagated to the AOF and the replicas as one XCLAIM per entry, plus an XGROUP SETID
 with the group's new position. Redis 7.2 sends the SETID only with NOACK, which leaves entries-read
 and lag wrong on replicas; like Redis 7.4, this server always sends it. A new consumer for which
-there is no XCLAIM is propagated as XGROUP CREATECONSUMER.
+there is no XCLAIM is propagated as XGROUP CREATECONSUMER. Unlike in Redis, reading the history is
+propagated too, because it raises the delivery counts, with which programs limit their retries.
 """
 
 from __future__ import annotations
@@ -38,7 +39,12 @@ from pyredis.commands.data.stream_args import (
     propagate_group_position,
     touch_consumer,
 )
-from pyredis.data.structures.stream_groups import Consumer, ConsumerGroup, saturating_increment
+from pyredis.data.structures.stream_groups import (
+    Consumer,
+    ConsumerGroup,
+    Nack,
+    saturating_increment,
+)
 from pyredis.data.structures.stream_ids import ID_MAX, format_id
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
@@ -110,8 +116,8 @@ def _start(ctx: Context, key: bytes, place: bytes) -> int:
     flags="write blocking movablekeys",
     keys=_keys(4),
     since="5.0.0",
-    complexity="O(M) to deliver M entries, each in O(1), after a binary search. CLAIM also sorts "
-    "the idle pending entries. A new entry retries all N blocked readers of its stream, in O(N).",
+    complexity="O(M) to deliver M entries, each in O(1), after a binary search. CLAIM takes them "
+    "from a heap. A new entry retries all N blocked readers of its stream, in O(N).",
     usage="GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
     "[NOACK] STREAMS key [key ...] id [id ...]",
 )
@@ -155,7 +161,7 @@ class _Reading:
         consumer, is_new = touch_consumer(ctx, self.key, group, request.consumer)
         entries: list[Reply] | None
         if self.start != _NEW:
-            entries = self._history(ctx, consumer)  # counts as no change
+            entries = self._history(ctx, consumer)
         else:
             entries = self._new_entries(ctx, consumer)
             if entries is not None:
@@ -165,24 +171,25 @@ class _Reading:
         return entries
 
     def _history(self, ctx: Context, consumer: Consumer) -> list[Reply]:
-        """Return the consumer's pending entries after ``start``.
-
-        This updates their delivery time and count, which Redis does not propagate.
-        """
+        """Return the consumer's pending entries after ``start``, and count that as a delivery."""
         entries: list[Reply] = []
         for entry_id, nack in consumer.pending.items(self.start + 1):
             content = self.stream.get(entry_id)
             if content is None:
                 entries.append([format_id(entry_id), NULL_ARRAY])
             else:
-                nack.time_ms = ctx.now_ms
-                nack.delivered = saturating_increment(nack.delivered)
                 entries.append([format_id(entry_id), content])
-                if ctx.ks.replays_exactly:
-                    propagate_claim(ctx, self.key, self.request.group, self.group, entry_id, nack)
+                self._redeliver(ctx, consumer, entry_id, nack)
+                ctx.db.changed_silently(self.key)
             if len(entries) == self.request.count:
                 break
         return entries
+
+    def _redeliver(self, ctx: Context, consumer: Consumer, entry_id: int, nack: Nack) -> None:
+        delivered = saturating_increment(nack.delivered)
+        self.group.redeliver(entry_id, nack, consumer, ctx.now_ms, delivered)
+        if ctx.ks.has_feeds:
+            propagate_claim(ctx, self.key, self.request.group, self.group, entry_id, nack)
 
     def _new_entries(self, ctx: Context, consumer: Consumer) -> list[Reply] | None:
         """Return the claimed entries (with CLAIM), then new ones; None if there are neither."""
@@ -202,29 +209,14 @@ class _Reading:
     def _claim(self, ctx: Context, consumer: Consumer) -> list[Any]:
         """Claim idle pending entries for the consumer, first those that were released."""
         request = self.request
-        group = self.group
         now_ms = ctx.now_ms
         assert request.min_idle_ms is not None
-        idle_since_ms = now_ms - request.min_idle_ms
-        candidates = [(entry_id, nack) for nack, entry_id in group.released.items()]
-        for entry_id, nack in group.pending.items():
-            if nack.consumer is not None:
-                candidates.append((entry_id, nack))
-        idle = [(entry_id, nack) for entry_id, nack in candidates if nack.time_ms <= idle_since_ms]
-        idle.sort(key=lambda pair: pair[1].time_ms)  # Equal times stay in this order.
+        idle = self.group.longest_idle(self.stream, now_ms - request.min_idle_ms, request.count)
         claimed: list[list[Reply]] = []
-        for entry_id, nack in idle:
-            time_ms = nack.time_ms
+        for entry_id, nack in idle.items():
             content = self.stream.get(entry_id)
-            if content is None:
-                continue  # a deleted entry stays pending until XACK, XCLAIM or XAUTOCLAIM
-            claimed.append([format_id(entry_id), content, now_ms - time_ms, nack.delivered])
-            group.transfer(entry_id, nack, consumer)
-            nack.time_ms = now_ms
-            nack.delivered = saturating_increment(nack.delivered)
-            propagate_claim(ctx, self.key, request.group, group, entry_id, nack)
-            if len(claimed) == request.count:
-                break
+            claimed.append([format_id(entry_id), content, now_ms - nack.time_ms, nack.delivered])
+            self._redeliver(ctx, consumer, entry_id, nack)
         if claimed:
             consumer.active_ms = now_ms
         return claimed
@@ -237,10 +229,8 @@ class _Reading:
         min_idle_ms = self.request.min_idle_ms
         if min_idle_ms is None or self.start != _NEW:
             return _NEVER_MS
-        pending = self.group.pending.items()
-        stream = self.stream
-        times = [nack.time_ms for entry_id, nack in pending if entry_id in stream]
-        return min_idle_ms + min(times) if times else _NEVER_MS
+        oldest = self.group.longest_idle(self.stream, _NEVER_MS, count=1)
+        return min([min_idle_ms + nack.time_ms for nack in oldest.values()], default=_NEVER_MS)
 
     def _deliver(self, ctx: Context, consumer: Consumer, count: int) -> list[Any]:
         """Deliver up to ``count`` new entries (0: all), advancing the group's last ID."""

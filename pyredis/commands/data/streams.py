@@ -30,9 +30,11 @@ from pyredis.commands.data.stream_args import (
     exact_ids,
     interval_end,
     interval_start,
+    propagate_group_position,
 )
 from pyredis.commands.data.stream_producers import Message, find_original, record_message
 from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.stream_groups import UNKNOWN
 from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX, format_id, split_id
 from pyredis.data.structures.streams import Fields, Stream
 from pyredis.engine.context import Context
@@ -175,11 +177,11 @@ class _GivenId:
     has_sequence: bool
 
     @classmethod
-    def parse(cls, arg: bytes) -> _GivenId:
+    def parse(cls, arg: bytes, *, is_replay: bool) -> _GivenId:
         """Parse the argument. Raises Error if it is invalid."""
         parts = split_id(arg)
         if parts is None or parts[1] != b"*":
-            return cls(exact_id(arg), has_sequence=True)
+            return cls(exact_id(arg, is_replay=is_replay), has_sequence=True)
         ms = parse_unsigned(parts[0])
         if ms is None:
             raise Error(INVALID_ID)
@@ -244,6 +246,7 @@ class _Options:
         ``is_replay`` marks a command from the primary or the AOF, which may combine more options.
         """
         self.args = args
+        self.is_replay = is_replay
         # Trimming
         self.strategy: bytes | None = None  # MAXLEN or MINID
         self.span = 0, 0  # the slice of args from the strategy through the threshold
@@ -257,7 +260,7 @@ class _Options:
         self.given_id: _GivenId | None = None  # None for ``*``
 
         self.end = self._parse(is_xadd=is_xadd)
-        self._check(is_xadd=is_xadd, is_replay=is_replay)
+        self._check(is_xadd=is_xadd)
 
     def _parse(self, *, is_xadd: bool) -> int:
         """Read the options, and return the index after them, where XADD has its ID."""
@@ -287,7 +290,7 @@ class _Options:
                 at += count
             else:
                 if word != b"*":
-                    self.given_id = _GivenId.parse(args[at])
+                    self.given_id = _GivenId.parse(args[at], is_replay=self.is_replay)
                 break
             at += 1
         return at
@@ -303,14 +306,17 @@ class _Options:
         if at + 1 < len(args) and args[at] in (b"~", b"="):
             self.whole_nodes = args[at] == b"~"
             at += 1
-        self.threshold = _length(args[at]) if strategy == b"MAXLEN" else exact_id(args[at])
+        if strategy == b"MAXLEN":
+            self.threshold = _length(args[at])
+        else:
+            self.threshold = exact_id(args[at], is_replay=self.is_replay)
         self.strategy = strategy
         self.span = start, at + 1
         return at
 
-    def _check(self, *, is_xadd: bool, is_replay: bool) -> None:
+    def _check(self, *, is_xadd: bool) -> None:
         """Reject conflicting options."""
-        if self.message is not None and self.given_id is not None and not is_replay:
+        if self.message is not None and self.given_id is not None and not self.is_replay:
             raise Error("ERR syntax error, IDMP/IDMPAUTO can be used only with auto-generated IDs")
         if self.strategy is None:
             if self.limit:
@@ -319,7 +325,7 @@ class _Options:
                 )
             if not is_xadd:
                 raise Error("ERR syntax error, XTRIM must be called with a trimming strategy")
-        if self.limit is not None and not (self.whole_nodes or is_replay):
+        if self.limit is not None and not (self.whole_nodes or self.is_replay):
             raise Error("ERR syntax error, LIMIT cannot be used without the special ~ option")
 
     def trim(self, ctx: Context, stream: Stream) -> int:
@@ -406,7 +412,7 @@ def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
         return 0
-    removed = sum(map(stream.delete, exact_ids(ids)))
+    removed = sum(map(stream.delete, exact_ids(ctx, ids)))
     if removed:
         ctx.db.changed(key, "xdel", removed)
     return removed
@@ -418,14 +424,14 @@ def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW update"),
     since="5.0.0",
-    complexity="O(1)",
+    complexity="O(1) for each consumer group.",
     usage="key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]",
     history=[("7.0.0", "Takes `ENTRIESADDED` and `MAXDELETEDID`.")],
 )
 def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
     """Sets a stream's last ID, entries-added counter and maximum deleted ID, for replication."""
-    last = exact_id(last_id)
-    entries_added, max_deleted = _xsetid_options(last, options)
+    last = exact_id(last_id, is_replay=ctx.session.trusted)
+    entries_added, max_deleted = _xsetid_options(ctx, last, options)
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
         raise Error(NO_SUCH_KEY)
@@ -439,15 +445,22 @@ def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
                 "ERR The entries_added specified in XSETID is smaller than the target stream length"
             )
     stream.last_id = last
-    if entries_added is not None:
-        stream.entries_added = entries_added
     if max_deleted:
         stream.max_deleted_id = max_deleted
     ctx.db.changed(key, "xsetid")
+    ctx.propagate(b"XSETID", key, last_id, *options)
+    shift = 0 if entries_added is None else entries_added - stream.entries_added
+    stream.entries_added += shift
+    for name, group in stream.groups.items():
+        group.forget_deletions()
+        if shift and group.entries_read != UNKNOWN:
+            # The lag is the difference of the two counters. Redis 8.8 moves only one of them.
+            group.entries_read = max(group.entries_read + shift, UNKNOWN)
+            propagate_group_position(ctx, key, name, stream, group)
     return OK
 
 
-def _xsetid_options(last: int, options: Sequence[bytes]) -> tuple[int | None, int]:
+def _xsetid_options(ctx: Context, last: int, options: Sequence[bytes]) -> tuple[int | None, int]:
     """Return ENTRIESADDED or None, and MAXDELETEDID or 0. ``last`` is the new last ID."""
     entries_added: int | None = None
     max_deleted = 0
@@ -460,7 +473,7 @@ def _xsetid_options(last: int, options: Sequence[bytes]) -> tuple[int | None, in
             if entries_added < 0:
                 raise Error("ERR entries_added must be positive")
         elif word == b"MAXDELETEDID":
-            max_deleted = exact_id(options[at + 1])
+            max_deleted = exact_id(options[at + 1], is_replay=ctx.session.trusted)
             if last < max_deleted:
                 raise Error(
                     "ERR The ID specified in XSETID is smaller than the provided "

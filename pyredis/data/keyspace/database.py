@@ -31,7 +31,7 @@ from pyredis.data.keyspace import observers
 from pyredis.data.keyspace.access import AccessTable
 from pyredis.data.keyspace.indexes import KeyIndexes, all_keys
 from pyredis.data.keyspace.packing import IMMUTABLE_CLASSES, Packer
-from pyredis.data.keyspace.unit import UNWATCHED
+from pyredis.data.keyspace.unit import UNTRACKED
 from pyredis.data.structures.deadlines import Deadlines
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.strings import STRING_TYPES, RawInteger
@@ -312,9 +312,11 @@ class Database:
     def changed_silently(self, key: bytes, count: int = 1) -> None:
         """Report a modification that emits no notification and does not affect WATCH.
 
-        Redis treats changes inside a consumer group this way.
+        Redis treats changes inside a consumer group this way. Client-side caches are invalidated.
         """
         self.ks.dirty += count
+        if self.ks.observed:
+            self.notify(key, "unwatched")
         if self.observer is not None:
             self.observer.changed(key)
 
@@ -337,7 +339,7 @@ class Database:
         if is_published or key in self.watched or key in ks.tracked:
             ks.unit.changes.append((self, key, event, subkeys))
             ks.work_pending = True
-        elif ks.broadcast is not None and event not in UNWATCHED:
+        elif ks.broadcast is not None and event not in UNTRACKED:
             ks.broadcast(key)  # clients in BCAST mode need only the key, once per batch
 
     def signal(self, key: bytes) -> None:
@@ -390,7 +392,7 @@ class Database:
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
-        cursor, page = all_keys(self).scan(cursor, count)
+        cursor, page = all_keys(self).scan(self.data, cursor, count)
         return cursor, self.ks.visible(page)
 
     def random_key(self, rng: Rng) -> bytes | None:

@@ -4,8 +4,8 @@ DEBUG DIGEST leaves out the expiry times of keys and fields, and everything of a
 entries. An error there would only show after a promotion. So this hash has the digest and the rest.
 
 Some values may differ, and are not compared: idle times and when a consumer was last seen;
-``entries_read``, an estimate; consumers without pending entries, since XCLAIM and XAUTOCLAIM do not
-propagate them; and the delivery times of pending entries, since XCLAIM does not accept a time that
+``entries_read``, an estimate; consumers without pending entries, which Redis does not always
+propagate; and the delivery times of pending entries, since XCLAIM does not accept a time that
 is in the future for the replica.
 
 Cost: that of the digest, and a sort of the keys that have a TTL and of all streams.

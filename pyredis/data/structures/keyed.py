@@ -64,14 +64,13 @@ class Keyed:
         """Return the next cursor (0 at the end) and a page of keys. `count` must be at least 1.
 
         A small collection is returned whole, regardless of the cursor. A large one uses
-        `KeyIndex.scan`, which provides the SCAN guarantees. The first call builds the index in
-        O(n); later calls are O(count).
+        `KeyIndex.scan`, which provides the SCAN guarantees.
         """
         if self._small():
             return 0, self.listing()
         if self.index is None:
             self.index = KeyIndex(self._keys())
-        return self.index.scan(cursor, count)
+        return self.index.scan(self._keys(), cursor, count)
 
     def index_for_sampling(self) -> KeyIndex | None:
         """Return the index for random sampling, built on demand; None for a small collection."""

@@ -26,6 +26,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
+from heapq import heapify, heappop, heappush
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
@@ -41,6 +42,9 @@ COUNT_MAX: Final = (1 << 63) - 1
 _GROUP_BYTES: Final = 600
 _CONSUMER_BYTES: Final = 450
 _PENDING_BYTES: Final = 180
+_DELIVERY_BYTES: Final = 72
+
+_SLACK: Final = 64  # outdated deliveries that are kept even if nothing is pending
 
 _BLOCK: Final = 500  # entries per block; up to twice as many after inserts in the middle
 _first = itemgetter(0)
@@ -187,7 +191,7 @@ class ConsumerGroup:
     ``released`` maps the pending entries without an owner to their IDs, in the order of release.
     """
 
-    __slots__ = ("consumers", "entries_read", "last_id", "pending", "released")
+    __slots__ = ("_deliveries", "consumers", "entries_read", "last_id", "pending", "released")
 
     def __init__(self, last_id: int, entries_read: int = UNKNOWN) -> None:
         """Create a group without consumers."""
@@ -196,6 +200,8 @@ class ConsumerGroup:
         self.consumers: dict[bytes, Consumer] = {}
         self.pending = Pending()
         self.released: dict[Nack, int] = {}
+        # A heap of (time, ID), built on first use. An outdated pair is dropped when it comes up.
+        self._deliveries: list[tuple[int, int]] | None = None
 
     def copy(self) -> ConsumerGroup:
         """Return an independent group with the same consumers and pending entries. O(n)."""
@@ -219,18 +225,63 @@ class ConsumerGroup:
             nack = Nack(consumer.name, now_ms)
             self.pending.add(entry_id, nack)
             consumer.pending.add(entry_id, nack)
+            if self._deliveries is not None:
+                self._record_delivery(self._deliveries, entry_id, now_ms)
         else:
-            self.transfer(entry_id, nack, consumer)
-            nack.time_ms = now_ms
-            nack.delivered = 1
+            self.redeliver(entry_id, nack, consumer, now_ms, 1)
         return nack
 
-    def transfer(self, entry_id: int, nack: Nack, consumer: Consumer) -> None:
-        """Transfer ownership of a pending entry to a consumer."""
+    def redeliver(
+        self, entry_id: int, nack: Nack, consumer: Consumer, time_ms: int, delivered: int
+    ) -> None:
+        """Give a pending entry to a consumer, with this delivery time and delivery count."""
         if nack.consumer != consumer.name:
             self._disown(entry_id, nack)
             nack.consumer = consumer.name
             consumer.pending.add(entry_id, nack)
+        nack.time_ms = time_ms
+        nack.delivered = delivered
+        if self._deliveries is not None:
+            self._record_delivery(self._deliveries, entry_id, time_ms)
+
+    def _record_delivery(self, heap: list[tuple[int, int]], entry_id: int, time_ms: int) -> None:
+        heappush(heap, (time_ms, entry_id))
+        if len(heap) > 2 * len(self.pending) + _SLACK:
+            self._deliveries = None  # Most of it is outdated, and nobody may need it again.
+
+    def longest_idle(self, stream: Stream, until_ms: int, count: int) -> dict[int, Nack]:
+        """Return up to ``count`` (0: all) pending entries that were last delivered by ``until_ms``.
+
+        The released entries come first, then the others by time and ID. Entries that the stream
+        has deleted are left out. Amortized O(log n) for each entry.
+        """
+        found: dict[int, Nack] = {}
+        wanted = count or len(self.pending)
+        for released, entry_id in self.released.items():
+            if until_ms < 0 or len(found) == wanted:
+                return found
+            if entry_id in stream:
+                found[entry_id] = released
+        if self._deliveries is None:
+            self._deliveries = [(nack.time_ms, each) for each, nack in self.pending.items()]
+            heapify(self._deliveries)
+        heap = self._deliveries
+        valid = []
+        while heap and heap[0][0] <= until_ms and len(found) < wanted:
+            time_ms, entry_id = heappop(heap)
+            nack = self.pending.get(entry_id)
+            if nack is None or nack.time_ms != time_ms or entry_id in found:
+                continue  # acknowledged, released or delivered again
+            if entry_id in stream:
+                found[entry_id] = nack
+                valid.append((time_ms, entry_id))
+        for delivery in valid:
+            heappush(heap, delivery)
+        return found
+
+    def forget_deletions(self) -> None:
+        """Make ``longest_idle`` consider deleted entries again, since their IDs may be reused."""
+        self._deliveries = None
 
     def release(self, entry_id: int, delivered: int) -> None:
         """Make an entry pending without an owner, after all entries that were released before."""
@@ -286,7 +337,8 @@ class ConsumerGroup:
         """Estimate the group's memory in bytes, assuming short names and full blocks. O(1)."""
         pending = len(self.pending)
         consumers = len(self.consumers)
-        return _GROUP_BYTES + consumers * _CONSUMER_BYTES + pending * _PENDING_BYTES
+        heap_bytes = len(self._deliveries or ()) * _DELIVERY_BYTES
+        return _GROUP_BYTES + consumers * _CONSUMER_BYTES + pending * _PENDING_BYTES + heap_bytes
 
     def _check(self) -> None:
         """Assert that the group's PEL is consistent with its consumers' PELs."""

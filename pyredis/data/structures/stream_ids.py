@@ -26,8 +26,11 @@ def format_id(entry_id: int) -> bytes:
     return b"%d-%d" % (entry_id >> 64, entry_id & SEQ_MAX)
 
 
-def parse_id(text: bytes, seq_missing: int = 0) -> int | None:
-    """Parse an ID; return None if invalid. The sequence number defaults to ``seq_missing``."""
+def parse_id(text: bytes, seq_missing: int = 0, *, is_replay: bool = False) -> int | None:
+    """Parse an ID; return None if invalid. The sequence number defaults to ``seq_missing``.
+
+    ``is_replay`` is that of `parse_unsigned`.
+    """
     left, dash, right = text.partition(b"-")
     if len(text) <= _PLAIN_MAX and left.isdigit() and (right.isdigit() or not dash):
         return int(left) << SEQ_BITS | (int(right) if dash else seq_missing)
@@ -36,7 +39,7 @@ def parse_id(text: bytes, seq_missing: int = 0) -> int | None:
         return None
     ms_text, seq_text = parts
     ms = parse_unsigned(ms_text)
-    seq = seq_missing if seq_text is None else parse_unsigned(seq_text)
+    seq = seq_missing if seq_text is None else parse_unsigned(seq_text, is_replay=is_replay)
     return None if ms is None or seq is None else ms << SEQ_BITS | seq
 
 

@@ -73,4 +73,5 @@ def index_bytes(index: KeyIndex | None) -> int:
     """Return the memory size of a ``KeyIndex`` without its keys, or 0 for None."""
     if index is None:
         return 0
-    return object_bytes(index) + object_bytes(index.order) + object_bytes(index.stale)
+    size = object_bytes(index) + object_bytes(index.order) + object_bytes(index.stale)
+    return size if index.scan_order is None else size + index.scan_order.memory_bytes

@@ -378,14 +378,13 @@ class ZSet:
         """Return the next cursor (0 at the end) and a page of entries. `count` must be at least 1.
 
         A small set is returned whole and in order, regardless of the cursor. A large one uses
-        `KeyIndex.scan`, which provides the SCAN guarantees. The first call builds the index in
-        O(n); later calls are O(count).
+        `KeyIndex.scan`, which provides the SCAN guarantees.
         """
         if not self.skiplist:
             return 0, list(self.order)
         if self.index is None:
             self.index = KeyIndex(self._keys())
-        cursor, members = self.index.scan(cursor, count)
+        cursor, members = self.index.scan(self.scores, cursor, count)
         scores = self.scores
         return cursor, [(scores[member], member) for member in members]
 

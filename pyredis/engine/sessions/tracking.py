@@ -10,7 +10,7 @@ There are two ways to track keys:
   with one, whether it read the key or not. The table is not used. Keys are collected until the end
   of the batch, so a busy prefix costs one message per batch rather than one per write.
 
-An invalidation message holds a list of keys, or null (all keys) after FLUSHALL or FLUSHDB. RESP3
+An invalidation message holds a list of keys, or null (all keys) after a flush or SWAPDB. RESP3
 clients receive it as a push message. A RESP2 client must redirect it to another connection that
 subscribes to ``__redis__:invalidate``. If the redirection target has disconnected, a RESP3 client
 receives ``tracking-redir-broken``.
@@ -23,6 +23,8 @@ about its earlier reads, so modifications are processed as long as such a client
 
 Source: redis.io, "Client-side caching in Redis". Differs from Redis:
 
+* Caches are also invalidated by SWAPDB, by changes to a stream's groups, and by changes to the keys
+  that SORT_RO has read through a pattern.
 * In BCAST mode a client is notified only of keys that its ACL rules let it read (``may_read``).
 * Null is encoded in the protocol of the receiving connection, not of the tracking one.
 * NOLOOP hides the client's own writes, including those of its scripts, but not table evictions.
@@ -274,7 +276,7 @@ class Tracking:
                 self._send_invalidation(session, tracker, [key], wires)
 
     def flush(self) -> None:
-        """Tell every tracking client to drop its whole cache, after a flush or a load."""
+        """Tell every tracking client to drop its whole cache, after a flush, a swap or a load."""
         self._forget_all()
         wires: dict[bool, bytes] = {}
         for session in list(self.clients):

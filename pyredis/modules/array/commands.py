@@ -26,18 +26,18 @@ _PER_VALUE: Final = "O(N) for N values"
 _PER_ELEMENT: Final = "O(N) if the range holds N elements"
 
 
-def _index(word: bytes, highest: int = INDEX_MAX) -> int:
-    index = parse_unsigned(c_string(word))
+def _index(ctx: Context, word: bytes, highest: int = INDEX_MAX) -> int:
+    index = parse_unsigned(c_string(word), is_replay=ctx.session.trusted)
     if index is None or index > highest:
         raise Error("ERR invalid array index")
     return index
 
 
-def _bound(word: bytes) -> int | None:
+def _bound(ctx: Context, word: bytes) -> int | None:
     """Parse a bound of ARGREP. Return None for ``+``, the index of the last element."""
     if word == b"+":
         return None
-    return 0 if word == b"-" else _index(word)
+    return 0 if word == b"-" else _index(ctx, word)
 
 
 def _unsigned(number: int) -> Reply:
@@ -71,7 +71,7 @@ def _writable(ctx: Context, key: bytes) -> SparseArray:
 )
 def arset(ctx: Context, key: bytes, index: bytes, *values: bytes) -> Reply:
     """Sets consecutive elements of an array, and returns how many positions were empty."""
-    start = _index(index)
+    start = _index(ctx, index)
     if start + len(values) - 1 > INDEX_MAX:
         raise Error("ERR array index overflow")
     added = _writable(ctx, key).put_all(start, values)
@@ -91,7 +91,7 @@ def armset(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
     """Sets elements of an array at any indices, and returns how many positions were empty."""
     if len(pairs) % 2:
         raise arity_error("ARMSET")
-    indexes = list(map(_index, pairs[::2]))
+    indexes = [_index(ctx, word) for word in pairs[::2]]
     added = sum(map(_writable(ctx, key).put, indexes, pairs[1::2]))
     ctx.db.changed(key, "armset", len(indexes))
     return added
@@ -101,7 +101,7 @@ def armset(ctx: Context, key: bytes, *pairs: bytes) -> Reply:
 def arget(ctx: Context, key: bytes, index: bytes) -> Reply:
     """Returns the element of an array at an index."""
     array = ctx.db.read_as(key, SparseArray)
-    at = _index(index)
+    at = _index(ctx, index)
     return None if array is None else array.get(at)
 
 
@@ -109,7 +109,7 @@ def arget(ctx: Context, key: bytes, index: bytes) -> Reply:
 def armget(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Returns the elements of an array at several indices."""
     array = ctx.db.read_as(key, SparseArray)
-    indexes = list(map(_index, words))
+    indexes = [_index(ctx, word) for word in words]
     return [None] * len(indexes) if array is None else list(map(array.get, indexes))
 
 
@@ -130,7 +130,7 @@ def _delete(ctx: Context, key: bytes, starts: list[int], ends: list[int], event:
 @command.write("ARDEL", -3, "key index [index ...]", _PER_INDEX, flags="fast", keys=_DELETE)
 def ardel(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Deletes elements of an array, and the key with the last one. Others keep their indices."""
-    indexes = list(map(_index, words))
+    indexes = [_index(ctx, word) for word in words]
     return _delete(ctx, key, indexes, indexes, "ardel")
 
 
@@ -146,7 +146,7 @@ def ardelrange(ctx: Context, key: bytes, *words: bytes) -> Reply:
     """Deletes the elements of an array in ranges of indices, and the key with the last one."""
     if len(words) % 2:
         raise arity_error("ARDELRANGE")
-    indexes = list(map(_index, words))
+    indexes = [_index(ctx, word) for word in words]
     return _delete(ctx, key, indexes[::2], indexes[1::2], "ardelrange")
 
 
@@ -170,8 +170,8 @@ def arcount(ctx: Context, key: bytes) -> Reply:
 @command.read("ARGETRANGE", 4, "key start end", "O(N) for a range of N positions")
 def argetrange(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
     """Returns every position of an array in a range, with nil for the empty ones."""
-    start_index = _index(start)
-    low, high = sorted((start_index, _index(end)))
+    start_index = _index(ctx, start)
+    low, high = sorted((start_index, _index(ctx, end)))
     array = ctx.db.read_as(key, SparseArray)
     if high - low >= _RANGE_MAX:
         raise Error(f"ERR range exceeds maximum of {_RANGE_MAX} items")
@@ -184,7 +184,7 @@ def argetrange(ctx: Context, key: bytes, start: bytes, end: bytes) -> Reply:
 @command.read("ARSCAN", -4, "key start end [LIMIT limit]", _PER_ELEMENT)
 def arscan(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) -> Reply:
     """Returns the indices and values of the elements of an array in a range."""
-    ends = _index(start), _index(end)
+    ends = _index(ctx, start), _index(ctx, end)
     if len(options) not in (0, 2):
         raise arity_error("ARSCAN")
     if options and options[0].upper() != b"LIMIT":
@@ -204,7 +204,7 @@ def arscan(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) 
 )
 def argrep(ctx: Context, key: bytes, start: bytes, end: bytes, *words: bytes) -> Reply:
     """Returns the indices of the elements of an array in a range that match text predicates."""
-    ends = _bound(start), _bound(end)
+    ends = _bound(ctx, start), _bound(ctx, end)
     search = Search(words)
     array = ctx.db.read_as(key, SparseArray)
     if array is None:
@@ -222,7 +222,7 @@ def argrep(ctx: Context, key: bytes, start: bytes, end: bytes, *words: bytes) ->
 )
 def arop(ctx: Context, key: bytes, start: bytes, end: bytes, name: bytes, *rest: bytes) -> Reply:
     """Returns an aggregate of the elements of an array in a range."""
-    ends = (_index(start), _index(end))
+    ends = (_index(ctx, start), _index(ctx, end))
     name = name.upper()
     if name not in (b"SUM", b"MIN", b"MAX", b"MATCH", b"USED", *numbers.BITWISE):
         raise Error("ERR unknown operation")
@@ -309,7 +309,7 @@ def arnext(ctx: Context, key: bytes) -> Reply:
 @command.write("ARSEEK", 3, "key index", "O(1)", flags="fast", keys=_UPDATE)
 def arseek(ctx: Context, key: bytes, index: bytes) -> Reply:
     """Sets the cursor of an array, and returns whether the array exists."""
-    cursor = _index(index, INDEX_MAX + 1)
+    cursor = _index(ctx, index, INDEX_MAX + 1)
     array = ctx.db.write_as(key, SparseArray)
     if array is None:
         return 0

@@ -85,7 +85,8 @@ SEARCH: Final = Family(
 
 IRREGULAR_CATEGORIES: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(VECTOR_SETS.commands(), ()),
-    **dict.fromkeys(("FT.INFO", "FT.CREATE", "FT._CREATEIFNX"), ("search",)),
+    **dict.fromkeys(("VADD", "VREM", "VSETATTR"), ("write",)),
+    "FT.INFO": ("search",),
     **dict.fromkeys(
         ("FT.DROPINDEX", "FT.DROP", "FT._DROPINDEXIFX", "FT._DROPIFX"),
         ("write", "slow", "dangerous", "search"),
@@ -96,7 +97,8 @@ IRREGULAR_CATEGORIES: Final[dict[str, tuple[str, ...]]] = {
 """The commands whose ACL categories do not follow from whether they read or write.
 
 Sources: COMMAND INFO of Redis 8.8 for vector sets, whose commands are in no category; for search,
-the manual and the tests of redisvl.
+the manual and the tests of redisvl. Differs from Redis: every write is in ``write``, so that
+``-@write`` forbids it.
 """
 
 FAMILIES: Final = (

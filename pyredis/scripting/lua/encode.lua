@@ -124,7 +124,7 @@ function encode(out, size, value, room)
     out[size + 1], out[size + 2] = BULK_HEADS[#value], value
     size, wire = size + 2, "\r\n"
   elseif kind == "number" then
-    wire = INTEGERS[value]
+    wire = value >= 2^63 and ":9223372036854775807\r\n" or INTEGERS[value]  -- C's cast would wrap
   elseif kind == "table" then
     if room > 0 then return encode_table(out, size, value, room) end
     host.count_error("ERR reached lua stack limit", false)

@@ -103,8 +103,9 @@ def _substr(value: Value, offset: Value, count: Value) -> Value:
 def _substr_integer(value: Value) -> int:
     if not isinstance(value, float):
         raise Error("Invalid type for substr. Expected number")
-    # Redis converts it to a C int, whose least value stands for every number that does not fit.
-    return int(value) if abs(value) < _INT_LIMIT else -_INT_LIMIT
+    if abs(value) < _INT_LIMIT:
+        return int(value)
+    return _INT_LIMIT if value > 0 else -_INT_LIMIT  # beyond either end of any string
 
 
 def _format(template: Value, *values: Value) -> Value:

@@ -1,0 +1,94 @@
+"""The order in which SCAN and its like visit keys: that of their CRC-32.
+
+A cursor holds the lowest hash value that has not been visited, and depends on no state of the
+server. So a scan returns each key that exists throughout exactly once, even if the key or its whole
+collection is replaced meanwhile. (Redis' cursor is a position in its hash table, to the same
+effect. The slots of a dict are not visible from Python.)
+
+The keys are kept in *buckets*, by the first bits of their hash values. Writes do little: a new key
+is appended to its bucket, and a deleted key stays there until a page visits the bucket. After many
+writes, the buckets are outdated or of the wrong size. Their owner then drops them, and the next
+scan, if there is one, builds new ones.
+
+Hashing a million keys at once would stall the server. So each call hashes only some, and returns an
+empty page until all are done. The cursor counts these pages above its hash value, which also keeps
+it from being 0. A collection may be replaced faster than it is hashed. The steps therefore grow
+with that count, so that every scan ends.
+"""
+
+from __future__ import annotations
+
+from binascii import crc32
+from bisect import bisect_left, bisect_right
+from collections.abc import Collection
+from typing import Final
+
+STEP_KEYS: Final = 20_000  # hashed by one call, in a few milliseconds
+_STEP_KEYS_PER_COUNT: Final = 10  # A client that asks for large pages accepts longer steps.
+_BUCKET_KEYS: Final = 16  # A new bucket has between half as many keys and this many, on average.
+_BUCKETS_PER_COUNT: Final = 10  # A page visits no more empty buckets than this, as in Redis.
+_SLACK: Final = 64  # writes that even the smallest collection may have
+_BYTES_PER_WRITE: Final = 256  # A deleted key stays in memory, so a long one counts as more writes.
+_HASH_BITS: Final = 32
+_BUCKET_BYTES: Final = 240  # a list with its spare room
+
+
+class ScanOrder:
+    """The keys of a collection, grouped by their hash values."""
+
+    __slots__ = ("_buckets", "_shift", "_unhashed", "_writes_left")
+
+    def __init__(self, keys: Collection[bytes]) -> None:
+        """Take note of the keys. O(n), but without hashing them."""
+        bits = (len(keys) // _BUCKET_KEYS).bit_length()
+        self._shift = _HASH_BITS - bits
+        self._buckets: list[list[bytes]] = [[] for _ in range(1 << bits)]
+        self._unhashed = list(keys)
+        self._writes_left = len(keys) + _SLACK  # until the owner should drop this object
+
+    @property
+    def memory_bytes(self) -> int:
+        """An estimate of the memory in use, without the keys."""
+        return len(self._buckets) * _BUCKET_BYTES
+
+    def add(self, key: bytes) -> bool:
+        """Record a new key, and return whether this object is still worth keeping. O(1)."""
+        self._buckets[crc32(key) >> self._shift].append(key)
+        self._writes_left -= 1
+        return self._writes_left > 0
+
+    def discard(self, key: bytes) -> bool:
+        """Count a deleted key, and return whether this object is still worth keeping. O(1)."""
+        self._writes_left -= 1 + len(key) // _BYTES_PER_WRITE
+        return self._writes_left > 0
+
+    def scan(self, live: Collection[bytes], cursor: int, count: int) -> tuple[int, list[bytes]]:
+        """Return the next cursor (0 at the end), and about ``count`` of the ``live`` keys."""
+        empty_pages, start = divmod(cursor, 1 << _HASH_BITS)
+        if self._unhashed:
+            failed_attempts = min(empty_pages // (len(live) // STEP_KEYS + 1), _HASH_BITS)
+            self._hash(max(STEP_KEYS, count * _STEP_KEYS_PER_COUNT) << failed_attempts)
+            if self._unhashed:
+                return cursor + (1 << _HASH_BITS), []
+        first = start >> self._shift
+        stop = min(len(self._buckets), first + count * _BUCKETS_PER_COUNT)
+        page: list[bytes] = []
+        for at in range(first, stop):
+            distinct = dict.fromkeys(self._buckets[at])  # A key may have been added again.
+            bucket = self._buckets[at] = sorted(filter(live.__contains__, distinct), key=crc32)
+            page += bucket[bisect_left(bucket, start, key=crc32) :] if at == first else bucket
+            if len(page) > count:
+                # No cursor can separate keys with the same hash value.
+                end = bisect_right(page, crc32(page[count - 1]), count, key=crc32)
+                if end < len(page):
+                    return crc32(page[end]), page[:end]
+        return (stop << self._shift if stop < len(self._buckets) else 0), page
+
+    def _hash(self, count: int) -> None:
+        """Move up to ``count`` keys to their buckets."""
+        buckets = self._buckets
+        shift = self._shift
+        kept = max(0, len(self._unhashed) - count)
+        for key in self._unhashed[kept:]:
+            buckets[crc32(key) >> shift].append(key)
+        del self._unhashed[kept:]
