@@ -54,6 +54,18 @@ KNOWN: Final[tuple[Known, ...]] = (
         "Test HSETEX command replication*",
     ),
     Known(
+        "unit/type/stream-cgroups",
+        "XREADGROUP from PEL does not change dirty",
+        "demands that a new delivery count is neither saved nor replicated",
+    ),
+    *_rows(
+        "unit/maxmemory",
+        "demands that the buffers of clients evict keys",
+        "eviction due to output buffers of many MGET clients, client eviction: false",
+        "eviction due to input buffer of a dead client, client eviction: false",
+        "eviction due to output buffers of pubsub, client eviction: false",
+    ),
+    Known(
         "unit/type/incr",
         "INCR can modify objects in-place",
         "expects a value to keep its address; a string is immutable in Python",

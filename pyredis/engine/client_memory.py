@@ -5,7 +5,8 @@ active, and about once per second in any case; a running total is kept. This hap
 ``maxmemory`` or ``maxmemory-clients`` is set. Subscriptions, watched keys and tracked prefixes
 count from the command that adds them, and an open transaction after each input. A large request
 counts toward its client until it has run. Output that was sent at the end of a batch no longer
-counts, and neither do the first 16 kB of a client's replies in the running batch.
+counts, and neither do the first 16 kB of a client's replies in the running batch. Only the
+*lasting* part, without input, output and queued commands, makes ``maxmemory`` evict keys.
 
 ``maxmemory-clients`` limits the total, in bytes or as a percentage of maxmemory. Replies then count
 at once, too. After a command that has reached the limit, clients are disconnected, largest first,
@@ -53,7 +54,10 @@ def limit_of(setting: int, maxmemory: int) -> int:
 class ClientMemory:
     """The memory usage of a server's clients."""
 
-    __slots__ = ("_engine", "_sweep", "limit_bytes", "on", "sizes", "stale", "total")
+    __slots__ = (
+        "_engine", "_parts", "_sweep", "lasting_bytes", "limit_bytes", "on", "queued_bytes",
+        "sizes", "stale", "total",
+    )  # fmt: skip
 
     def __init__(self, engine: Engine) -> None:
         """Start with accounting off; ``apply_settings`` turns it on."""
@@ -62,6 +66,9 @@ class ClientMemory:
         self.limit_bytes = 0
         self.sizes: dict[Session, int] = {}  # ordered by when each client entered its bucket
         self.total = 0
+        self.lasting_bytes = 0  # the part of the total for which keys are evicted
+        self.queued_bytes = 0  # the part that open transactions hold
+        self._parts: dict[Session, tuple[int, int]] = {}  # these two parts for each client
         self.stale: dict[Session, None] = {}  # was active since it was measured
         self._sweep: list[Session] = []  # the clients that the cron has yet to measure
 
@@ -75,7 +82,8 @@ class ClientMemory:
         self.on = is_needed
         self.sizes = {}
         self.stale = {}
-        self.total = 0
+        self._parts = {}
+        self.total = self.lasting_bytes = self.queued_bytes = 0
         if self.on:
             self.measure_all()
 
@@ -90,9 +98,19 @@ class ClientMemory:
             del self.sizes[session]
         self.sizes[session] = size
         self.total += size - before
-        self._engine.ks.allocated(size - before)
+        parts = session.lasting_bytes(), session.transaction_size().memory_bytes
+        if parts != self._parts.get(session):
+            self._set_parts(session, *parts)
         if session.out:
             self.stale[session] = None  # the output will not count once it has been sent
+
+    def _set_parts(self, session: Session, lasting: int, queued: int) -> None:
+        lasting_before, queued_before = self._parts.get(session, (0, 0))
+        self._parts[session] = lasting, queued
+        self.lasting_bytes += lasting - lasting_before
+        self.queued_bytes += queued - queued_before
+        # A growing transaction leads to a check of the limit, too. Its end frees no counted memory.
+        self._engine.ks.allocated(lasting - lasting_before + max(0, queued - queued_before))
 
     def update(self, session: Session) -> None:
         """Count at once a change of what a client holds, such as its subscriptions."""
@@ -121,6 +139,9 @@ class ClientMemory:
     def forget(self, session: Session) -> None:
         """Remove a client from the accounting."""
         self.total -= self.sizes.pop(session, 0)
+        lasting, queued = self._parts.pop(session, (0, 0))
+        self.lasting_bytes -= lasting
+        self.queued_bytes -= queued
         self.stale.pop(session, None)
 
     def may_run(self, session: Session, argv: list[bytes]) -> bool:

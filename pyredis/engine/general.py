@@ -29,12 +29,15 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING, Any, Final
 
+from pyredis.data.structures.weight import OBJECT_BYTES
 from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.calls import measure
+from pyredis.engine.client_memory import LARGE_REQUEST_BYTES
 from pyredis.engine.context import without_touch
 from pyredis.engine.gates import request_error
 from pyredis.engine.limits import (
     HTTP_COMMANDS,
+    SHORTAGE,
     WHOLE_PIPELINE_MAX,
     abort_attack,
     abort_replica,
@@ -222,6 +225,8 @@ def count_failure(engine: Engine, entry: Entry, error: Error) -> Error:
 
 def on_handler_crash(engine: Engine, entry: Entry, argument_count: int) -> Error:
     """Log an unexpected exception in a handler, and return the error reply for the client."""
+    if isinstance(sys.exception(), MemoryError):
+        return count_failure(engine, entry, Error(SHORTAGE))
     engine.jobs.defects.report(entry.name, f" with {argument_count} arguments")
     entry.failed += 1
     engine.stats.unexpected_errors += 1
@@ -294,7 +299,10 @@ def finish(engine: Engine, session: Session, entry: Entry | None) -> None:
 def feed(engine: Engine, session: Session, data: bytes) -> None:
     """Add bytes to a session's input, run the complete requests in it, and queue the output."""
     if data:
-        session.reader.receive(data)
+        try:
+            session.reader.receive(data)
+        except MemoryError:
+            _reject_unreadable(engine, session, Error(SHORTAGE))
         limit_bytes = engine.config.client_query_buffer_limit
         if session.has_input and session.reader.held_bytes > limit_bytes:
             check_input(engine, session)  # closes a client that has too much unprocessed input
@@ -316,6 +324,7 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
         bulk_max_bytes = sys.maxsize  # the primary or the AOF has already accepted these requests
     elif session.replica is not None:
         session.replica.acked_ms = engine.monotonic_ms  # any input shows that the replica is alive
+    may_be_large = reader.held_bytes >= LARGE_REQUEST_BYTES and not session.trusted
     slice_end_ns = engine.clock_ns() + TIME_SLICE_NS
     slice_end_count = session.requests + requests_min
     while session.blocked is None and not session.closing and not session.is_preempted:
@@ -326,13 +335,19 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
         except ProtocolError as error:
             _reject_protocol_error(engine, session, error)
             return
+        except MemoryError:
+            _reject_unreadable(engine, session, Error(SHORTAGE))
+            return
         if argv is None:
             break  # no complete request is left
         session.requests += 1
         engine.stats.requests += 1
         if engine.client_memory.limit_bytes and not engine.client_memory.may_run(session, argv):
             return  # the client was disconnected, to enforce maxmemory-clients
-        execute(engine, session, argv)
+        if may_be_large and (size_bytes := sum(map(len, argv))) >= LARGE_REQUEST_BYTES:
+            _execute_large(engine, session, argv, size_bytes + OBJECT_BYTES * len(argv))
+        else:
+            execute(engine, session, argv)
         is_overdue = engine.clock_ns() > slice_end_ns and session.requests >= slice_end_count
         if is_overdue and reader.has_input and not session.trusted:
             engine.unblocker.end_time_slice(session)
@@ -344,6 +359,15 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
         check_input(engine, session)
 
 
+def _execute_large(engine: Engine, session: Session, argv: list[bytes], size_bytes: int) -> None:
+    """Run a large request. If there is no room for it, the gates refuse it as a write."""
+    engine.on_large_request(size_bytes)
+    try:
+        execute(engine, session, argv)
+    finally:
+        engine.on_large_request(0)
+
+
 def _reject_protocol_error(engine: Engine, session: Session, error: ProtocolError) -> None:
     """Reply with a protocol error, then close the connection."""
     engine.log(
@@ -351,6 +375,11 @@ def _reject_protocol_error(engine: Engine, session: Session, error: ProtocolErro
         f"Protocol error ({error.text}) from client: id={session.id} addr={session.address.peer}",
     )
     reply = Error(f"ERR Protocol error: {error.text}".encode("latin-1"))
+    _reject_unreadable(engine, session, reply)
+
+
+def _reject_unreadable(engine: Engine, session: Session, reply: Error) -> None:
+    """Reply with an error, and close the connection, since its next request cannot be found."""
     engine.stats.count_error(reply)
     send_reply(engine, session, reply)
     engine.close(session)

@@ -18,7 +18,7 @@ work to do, so idle components cost nothing. The main hooks are:
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from enum import IntEnum
 from operator import itemgetter
 from typing import TYPE_CHECKING, Generic, TypeVar
@@ -114,6 +114,11 @@ class Hooks:
         self.feeds: list[Feed] = []  # consumers of propagated commands: the AOF and the replicas
         self.flags_of: Callable[[Entry, list[bytes]], frozenset[str]] = _flags_of
         self.on_memory_limit: Job = lambda: None  # called when a command has used up the headroom
+        # Called with the size of a large request before it runs, and with 0 after it.
+        self.on_large_request: Callable[[int], None] = lambda size_bytes: None
+        # A handler calls this before it adds far more than its request holds. Raises an OOM error.
+        self.require_room: Callable[[int], None] = lambda size_bytes: None
+        self.require_index_room: Callable[[Iterable[list[bytes]]], None] = lambda requests: None
         self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
         self.enable_nagle: Callable[[Session], None] = lambda session: None  # set by the shell
         # Set by a shell whose disk is slow; see ``StateMachineComponent.send_now``.

@@ -72,6 +72,10 @@ class Host:
         """Return the current memory use of the process. Costs one or two system calls."""
         return MemoryUse()
 
+    def can_allocate(self, size_bytes: int) -> bool:
+        """Return whether the system would grant the process so much more memory."""
+        return True
+
     def lua_bytes(self, measured: int) -> int:
         """Return the size to report for Lua: ``measured``, or a constant in the simulator."""
         return measured

@@ -19,6 +19,8 @@ HTTP_COMMANDS: Final = (b"post", b"host:")
 _ATTACK_LOG_MS: Final = 60_000
 _UNAUTHENTICATED_MAX_BYTES: Final = 17 << 10
 """The output buffer limit of an unauthenticated client."""
+SHORTAGE: Final = "OOM command not allowed, because the system grants the server no more memory."
+PICKS_MAX: Final = 1_000_000
 _ELEMENT_BYTES_MIN: Final = 6  # an empty string in a reply
 TOO_MANY_CLIENTS: Final = b"-ERR max number of clients reached\r\n"
 """What a connection beyond ``maxclients`` receives before it is closed."""
@@ -105,15 +107,18 @@ def check_idle(engine: Engine, session: Session) -> None:
         engine.close(session, "now")
 
 
-def cap_reply_elements(engine: Engine, session: Session, count: int) -> int:
-    """Cap the element count of a reply at what certainly exceeds the hard output buffer limit.
+def repeated_picks(engine: Engine, session: Session, count: int) -> int:
+    """Return how many random elements to pick for a client that asks for ``count`` with repeats.
 
-    The client is disconnected at that point anyway, so generating more would only waste resources.
+    Nothing else bounds that work, so too high a count raises Error. A client whose reply certainly
+    exceeds its hard output buffer limit is disconnected, and needs no more elements than that.
     """
-    if session.in_script or session.trusted:
-        return count  # the reply does not go to an output buffer
     hard: int = getattr(engine.config.client_output_buffer_limit, session.kind).hard_bytes
-    return min(count, hard // _ELEMENT_BYTES_MIN + 1) if hard else count
+    if hard and not (session.in_script or session.trusted):
+        count = min(count, hard // _ELEMENT_BYTES_MIN + 1)
+    if count > PICKS_MAX:
+        raise Error(f"ERR value is out of range, a negative count cannot be less than -{PICKS_MAX}")
+    return count
 
 
 def check_input(engine: Engine, session: Session) -> None:

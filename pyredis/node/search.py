@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.base.starting import load
@@ -20,6 +21,9 @@ class Catalog(Indexes, Protocol):
     def names(self) -> list[bytes]:
         """Return the names of all indexes."""
 
+    def expected_bytes(self, requests: Iterable[Sequence[bytes]]) -> int:
+        """Estimate how much the indexes would grow by these writes."""
+
 
 class Search:
     """The component that holds the catalog of indexes, once a command or a file has needed it."""
@@ -28,12 +32,21 @@ class Search:
         self._engine = engine
         self._memory = memory
         self._catalog: Catalog | None = None
+        engine.require_index_room = self._require_room
 
     def catalog(self) -> Catalog:
         """Return the catalog, which the first call creates."""
         if self._catalog is None:
             self._catalog = load(_CATALOG_MODULE).Catalog(self._engine, self._memory)
         return self._catalog
+
+    def _require_room(self, requests: Iterable[Sequence[bytes]]) -> None:
+        """Raise Error if ``maxmemory`` leaves the indexes no room for these writes.
+
+        The index of a text can take ten times as much memory as the text itself.
+        """
+        if self._catalog is not None and self._engine.config.maxmemory:
+            self._engine.require_room(self._catalog.expected_bytes(requests))
 
     def statistics(self) -> dict[str, int]:
         """Return the fields of INFO's section ``search``."""

@@ -24,7 +24,7 @@ from pyredis.base.interfaces.machine import Address
 from pyredis.base.starting import load
 from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder, link_down
-from pyredis.engine.memory.eviction import OOM
+from pyredis.engine.limits import SHORTAGE
 from pyredis.engine.sessions.session import Gate, Session
 from pyredis.protocol.resp import Error, Reply, Wire
 from pyredis.scripting.run import (
@@ -345,8 +345,8 @@ class Scripting:
                 raise Error(READONLY)
             if self._saver.denies_writes:
                 raise Error(MISCONF)
-            if self._evictor.full and not allows_oom(flags):
-                raise Error(OOM)
+            if self._evictor.refusal is not None and not allows_oom(flags):
+                raise Error(self._evictor.refusal)
         if gates and GateOrder.LINK in gates and "allow-stale" not in flags:
             raise Error(MASTERDOWN)
 
@@ -391,9 +391,10 @@ class Scripting:
     ) -> Error | None:
         """Apply the OOM check, using the state at script start. A script that wrote is exempt."""
         run = self.run
-        if not self._evictor.full or run is None or run.wrote or allows_oom(run.script.flags):
+        refusal = self._evictor.refusal
+        if refusal is None or run is None or run.wrote or allows_oom(run.script.flags):
             return None
-        return Error(OOM) if "denyoom" in entry.spec.flags else None
+        return Error(refusal) if "denyoom" in entry.spec.flags else None
 
     # The running script
 
@@ -488,6 +489,8 @@ class Scripting:
 
     def on_internal_error(self, where: str) -> Error:
         """Log the internal exception being handled, and return an error for the script."""
+        if isinstance(sys.exception(), MemoryError):
+            return Error(SHORTAGE)
         hidden = self.engine.config.hide_user_data_from_log
         self.engine.jobs.defects.log_bug(
             f"{where} failed in a script", *traceback_lines(hidden), error=sys.exception()

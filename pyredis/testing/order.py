@@ -11,7 +11,7 @@ The same seed decides what SPOP and similar commands pick, and the random number
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from functools import lru_cache, partial
 from random import Random
 from typing import TYPE_CHECKING, Any, Final
 
@@ -124,8 +124,16 @@ class Order:
     def _values(self, hgetall: Handler, hvals: Handler, ctx: Context, key: bytes) -> Any:
         return list(self._pairs(hgetall, ctx, key).values())
 
+    def _page(self, handler: Handler, ctx: Context, *args: bytes) -> Any:
+        own = ctx.ks.scan_hash
+        ctx.ks.scan_hash = _scan_hash(self.seed)
+        try:
+            return handler(ctx, *args)
+        finally:
+            ctx.ks.scan_hash = own
+
     def _scan(self, handler: Handler, ctx: Context, *args: bytes) -> Any:
-        cursor, page = handler(ctx, *args)
+        cursor, page = self._page(handler, ctx, *args)
         return [cursor, sorted(page, key=self._rank)]
 
     def _scan_key(
@@ -134,7 +142,7 @@ class Order:
         value = _value(ctx, key)
         if not _is_hashed(ctx, value):
             return handler(ctx, key, *args)
-        cursor, page = handler(ctx, key, *args)
+        cursor, page = self._page(handler, ctx, key, *args)
         has_values = (
             no_values and parse_scan(args[1:], allow_type=False, no_values=no_values).values
         )
@@ -142,6 +150,11 @@ class Order:
         items = [page[at : at + width] for at in range(0, len(page), width)]
         items.sort(key=lambda item: self._rank(item[0]))
         return [cursor, [word for item in items for word in item]]
+
+
+@lru_cache(maxsize=64)  # An index is built again if it gets another function object.
+def _scan_hash(seed: int) -> Callable[[bytes], int]:
+    return lambda name: xxh3_64_intdigest(name, seed) >> 32
 
 
 def _value(ctx: Context, key: bytes) -> Any:

@@ -11,7 +11,6 @@ from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.server import admin, status
-from pyredis.engine.memory.eviction import Outcome
 from pyredis.protocol.resp import encode
 from tests.support import EngineClient, parse_reply
 from tests.support.cluster_node import Shell, add_known_node, make_node, run_batch, serving
@@ -106,27 +105,6 @@ def test_asking_applies_to_the_commands_of_a_script() -> None:
     client(*script)
     assert client("EXEC") == [2]
     assert client(*script) == moved
-
-
-def test_asking_applies_to_a_write_that_waited_for_eviction() -> None:
-    node, clock = make_node()
-    cluster = node.service.cluster
-    slot = slot_of(b"a")
-    other = add_known_node(node, "a")
-    cluster.assign(ALL, cluster.myself)
-    cluster.assign(1 << slot, other)
-    cluster.importing[slot] = other
-    node.service.start()
-    clock.advance(2001)
-    client = EngineClient(node, clock)
-    client("CONFIG", "SET", "maxmemory", "1gb")
-    client("ASKING")
-    node.evictor._record(Outcome.UNFINISHED, is_measuring=True)
-    client.send("INCR", "a")
-    assert client.session.postponed
-    client.tick()
-    assert client.replies() == [1]
-    assert client("INCR", "a").startswith(b"MOVED")
 
 
 def test_a_pending_write_of_nodes_conf_is_done_at_shutdown() -> None:

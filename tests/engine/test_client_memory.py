@@ -230,14 +230,14 @@ def test_long_transaction_queue_evicts_its_client() -> None:
     assert other.session.closing == "now"
 
 
-def test_incomplete_requests_trigger_key_eviction() -> None:
+def test_incomplete_requests_evict_no_keys() -> None:
     client = new_client(maxmemory="8mb", maxmemory_policy="allkeys-lru")
     for number in range(50):
         client("SETRANGE", number, 100_000, "x")
     assert client("DBSIZE") == 50
     others = [holding(client, 900_000) for _ in range(4)]
     client.tick()
-    assert client("DBSIZE") < 50
+    assert client("DBSIZE") == 50
     assert not any(other.session.closing for other in others)
 
 

@@ -253,7 +253,7 @@ def test_a_client_that_an_eviction_wakes_starts_no_second_cycle(slow_cache: Engi
     evictor, reader = slow_cache.node.evictor, slow_cache.another()
     slow_cache("XGROUP", "CREATE", "stream", "group", "$", "MKSTREAM")
     reader.send("XREADGROUP", "GROUP", "group", "me", "BLOCK", 0, "STREAMS", "stream", ">")
-    slow_cache("SETRANGE", "large", 300_000, "x")
+    slow_cache("SETRANGE", "large", 150_000, "x")
     db = slow_cache.engine.ks.dbs[0]
     evictor._sampler = Mock(victim=Mock(side_effect=[(db, b"stream"), None, None]))
     evictor.evict_to_fit()

@@ -13,6 +13,8 @@ Source: redis.io, "Transactions".
 
 from __future__ import annotations
 
+from typing import Final
+
 from pyredis.engine import general
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
@@ -25,9 +27,11 @@ from pyredis.protocol.resp import (
     Wire,
     encode_into,
 )
-from pyredis.protocol.specs.registry import CommandGroup, span
+from pyredis.protocol.specs.registry import CommandGroup, Entry, span
 
 command = CommandGroup("transactions", acl="transaction")
+
+_BULK_COMMANDS_MIN: Final = 16
 
 
 @command(
@@ -67,6 +71,8 @@ def exec_(ctx: NodeContext) -> Reply:
         raise Error("EXECABORT Transaction discarded because of previous errors.")
     if verdict == "cas":
         return NULL_ARRAY
+    if len(queue) >= _BULK_COMMANDS_MIN:
+        _require_room_in_indexes(ctx, queue)
     reply = Wire([b"*%d\r\n" % len(queue)])
     unit.time_us = 0
     unit.depth += 1
@@ -84,6 +90,14 @@ def exec_(ctx: NodeContext) -> Reply:
     finally:
         unit.depth -= 1
     return reply
+
+
+def _require_room_in_indexes(ctx: NodeContext, queue: list[tuple[Entry, list[bytes]]]) -> None:
+    """Refuse a transaction as a whole if its documents would overfill the search indexes."""
+    try:
+        ctx.engine.require_index_room(argv for each, argv in queue if "denyoom" in each.spec.flags)
+    except Error as error:
+        raise Error(b"EXECABORT Transaction discarded because of: " + error.text) from None
 
 
 def _watched_expired(ctx: Context) -> bool:

@@ -28,9 +28,8 @@ from itertools import repeat
 from operator import and_, or_, xor
 from typing import Final, Literal
 
-from pyredis.base.copying import overwrite
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
-from pyredis.commands.data.strings import editable
+from pyredis.commands.data.strings import editable, extended
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first, span
@@ -73,12 +72,9 @@ def _bit_offset(ctx: Context, arg: bytes, width: int = 0) -> int:
 def _editable_to(ctx: Context, key: bytes, bit_last: int) -> tuple[bytearray, bool]:
     """Return (buffer, grown): the key's string as a bytearray, extended to include ``bit_last``."""
     old = ctx.db.write_string(key)
-    buffer = editable(ctx.db, key, old)
-    missing = (bit_last >> 3) + 1 - len(buffer)
-    if missing <= 0:
-        return buffer, False
-    overwrite(buffer, len(buffer), bytes(missing))
-    return buffer, True
+    if old is not None and bit_last >> 3 < len(old):
+        return editable(ctx.db, key, old), False
+    return extended(ctx, key, old, (bit_last >> 3) + 1), True
 
 
 def _bit_range(start: int, end: int, size: int, *, by_bits: bool) -> tuple[int, int]:

@@ -22,7 +22,7 @@ from pyredis.data.keyspace.database import WRONGTYPE
 from pyredis.data.keyspace.field_expiry import remove_expired, sampled, unexpired, visible
 from pyredis.data.structures.hashes import Hash
 from pyredis.engine.context import Context
-from pyredis.engine.limits import cap_reply_elements
+from pyredis.engine.limits import repeated_picks
 from pyredis.protocol.doubles import add_long_doubles, format_long_double, parse_long_double
 from pyredis.protocol.resp import OK, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first
@@ -355,7 +355,7 @@ def hrandfield(ctx: Context, key: bytes, count: bytes | None = None, *more: byte
     if value is None:
         return []
     if number < 0:
-        picked = value.sample_many(ctx.rng, cap_reply_elements(ctx.engine, ctx.session, -number))
+        picked = value.sample_many(ctx.rng, repeated_picks(ctx.engine, ctx.session, -number))
     else:
         picked = value.sample_distinct(ctx.rng, number)
     if not more:
@@ -401,7 +401,7 @@ def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
     if value is None:
         return scan_reply(0, [])
     options = parse_scan(args, allow_type=False, no_values=b"NOVALUES")
-    after, page = value.scan(start, options.count)
+    after, page = value.scan(start, options.count, ctx.ks.scan_hash)
     alive = unexpired(ctx.db, key, value)
     if alive is not value.fields:
         page = [field for field in page if field in alive]

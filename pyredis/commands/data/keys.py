@@ -285,11 +285,13 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
         return 0
     expiry_ms = db.expiry(source)
     old = target.write(destination)
+    if old is not None and not replace:
+        return 0
+    if ctx.config.maxmemory and old is None:
+        ctx.engine.require_room(type_of(value).memory_bytes(value))
+    clone = type_of(value).copy(value)  # first, because memory may be lacking
     if old is not None:
-        if not replace:
-            return 0
         _remove_overwritten(ctx, target, destination)
-    clone = type_of(value).copy(value)
     target.put(destination, clone)
     target.track_field_expiry(destination, clone)
     if expiry_ms is not None:

@@ -18,7 +18,7 @@ from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.data.keyspace.database import WRONGTYPE
 from pyredis.data.structures.sets import Set, difference, intersection, union
 from pyredis.engine.context import Context
-from pyredis.engine.limits import cap_reply_elements
+from pyredis.engine.limits import repeated_picks
 from pyredis.protocol.resp import Error, Reply, SetReply
 from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 
@@ -253,7 +253,7 @@ def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: byt
     if value is None:
         return []
     if number < 0:
-        return value.sample_many(ctx.rng, cap_reply_elements(ctx.engine, ctx.session, -number))
+        return value.sample_many(ctx.rng, repeated_picks(ctx.engine, ctx.session, -number))
     return value.sample_distinct(ctx.rng, number)
 
 
@@ -409,5 +409,5 @@ def sscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
     if value is None:
         return scan_reply(0, [])
     options = parse_scan(args, allow_type=False)
-    after, page = value.scan(start, options.count)
+    after, page = value.scan(start, options.count, ctx.ks.scan_hash)
     return scan_reply(after, options.pick(page))

@@ -18,7 +18,7 @@ from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.data.keyspace.database import WRONGTYPE, Database
 from pyredis.data.structures.zset import NEW, SAME, ZSet
 from pyredis.engine.context import Context
-from pyredis.engine.limits import cap_reply_elements
+from pyredis.engine.limits import repeated_picks
 from pyredis.protocol.doubles import format_double, format_scan_score, parse_double
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Scored
@@ -405,7 +405,7 @@ def zrandmember(ctx: Context, key: bytes, count: bytes | None = None, *options: 
     if zset is None:
         return []
     if number < 0:
-        entries = zset.sample_many(ctx.rng, cap_reply_elements(ctx.engine, ctx.session, -number))
+        entries = zset.sample_many(ctx.rng, repeated_picks(ctx.engine, ctx.session, -number))
     else:
         entries = zset.sample_distinct(ctx.rng, number)
         if number >= len(zset):
@@ -432,7 +432,7 @@ def zscan(ctx: Context, key: bytes, cursor: bytes, *options: bytes) -> Reply:
     if zset is None:
         return scan_reply(0, [])
     chosen = parse_scan(options, allow_type=False, no_values=b"NOSCORES")
-    place, entries = zset.scan(place, chosen.count)
+    place, entries = zset.scan(place, chosen.count, ctx.ks.scan_hash)
     if chosen.match is not None:
         matches = compile_glob(chosen.match, texts=len(entries))
         entries = [entry for entry in entries if matches(entry[1])]

@@ -392,7 +392,7 @@ class Database:
 
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
-        cursor, page = all_keys(self).scan(self.data, cursor, count)
+        cursor, page = all_keys(self).scan(self.data, cursor, count, self.ks.scan_hash)
         return cursor, self.ks.visible(page)
 
     def random_key(self, rng: Rng) -> bytes | None:

@@ -6,6 +6,7 @@ fields directly, so setting one affects all of them.
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Final
 
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
     from pyredis.data.keyspace.access import AccessPolicy
     from pyredis.data.keyspace.observers import Observer
+    from pyredis.data.structures.scan_order import ScanHash
 
 NO_LIMIT: Final = 1 << 61
 """A number of bytes or nanoseconds that is never reached."""
@@ -59,6 +61,7 @@ class Keyspace:
         "ready",
         "replays_exactly",
         "rng",
+        "scan_hash",
         "seen_expired",
         "shows_expired",
         "stale_at_ns",
@@ -104,6 +107,8 @@ class Keyspace:
         # Every member must reach the same data by the effects of a command, also where a replica of
         # Redis may differ.
         self.replays_exactly = False
+
+        self.scan_hash: ScanHash = crc32  # orders the elements of a scan
 
         # Counters
         self.hits = self.misses = self.expired = self.expired_fields = 0

@@ -11,12 +11,14 @@ removed key to `index` unless that is None.
 
 from __future__ import annotations
 
+from binascii import crc32
 from collections.abc import Mapping
 from itertools import islice
 from random import Random
 from typing import Any, Final
 
 from pyredis.data.structures.index import KeyIndex
+from pyredis.data.structures.scan_order import ScanHash
 
 _FEW: Final = 512  # up to this many keys, iterating is cheaper than building an index
 
@@ -60,7 +62,7 @@ class Keyed:
             drawn.update(dict.fromkeys(index.sample_many(rng, count - len(drawn))))
         return list(drawn)
 
-    def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
+    def scan(self, cursor: int, count: int, hash_of: ScanHash = crc32) -> tuple[int, list[bytes]]:
         """Return the next cursor (0 at the end) and a page of keys. `count` must be at least 1.
 
         A small collection is returned whole, regardless of the cursor. A large one uses
@@ -70,7 +72,7 @@ class Keyed:
             return 0, self.listing()
         if self.index is None:
             self.index = KeyIndex(self._keys())
-        return self.index.scan(self._keys(), cursor, count)
+        return self.index.scan(self._keys(), cursor, count, hash_of)
 
     def index_for_sampling(self) -> KeyIndex | None:
         """Return the index for random sampling, built on demand; None for a small collection."""

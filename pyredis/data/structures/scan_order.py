@@ -1,4 +1,4 @@
-"""The order in which SCAN and its like visit keys: that of their CRC-32.
+"""The order in which SCAN and its like visit keys: that of their hash values.
 
 A cursor holds the lowest hash value that has not been visited, and depends on no state of the
 server. So a scan returns each key that exists throughout exactly once, even if the key or its whole
@@ -18,10 +18,12 @@ with that count, so that every scan ends.
 
 from __future__ import annotations
 
-from binascii import crc32
 from bisect import bisect_left, bisect_right
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from typing import Final
+
+ScanHash = Callable[[bytes], int]
+"""A hash function with 32 bits. It is CRC-32, except where a test wants an order of its own."""
 
 STEP_KEYS: Final = 20_000  # hashed by one call, in a few milliseconds
 _STEP_KEYS_PER_COUNT: Final = 10  # A client that asks for large pages accepts longer steps.
@@ -36,10 +38,11 @@ _BUCKET_BYTES: Final = 240  # a list with its spare room
 class ScanOrder:
     """The keys of a collection, grouped by their hash values."""
 
-    __slots__ = ("_buckets", "_shift", "_unhashed", "_writes_left")
+    __slots__ = ("_buckets", "_shift", "_unhashed", "_writes_left", "hash_of")
 
-    def __init__(self, keys: Collection[bytes]) -> None:
+    def __init__(self, keys: Collection[bytes], hash_of: ScanHash) -> None:
         """Take note of the keys. O(n), but without hashing them."""
+        self.hash_of = hash_of
         bits = (len(keys) // _BUCKET_KEYS).bit_length()
         self._shift = _HASH_BITS - bits
         self._buckets: list[list[bytes]] = [[] for _ in range(1 << bits)]
@@ -53,7 +56,7 @@ class ScanOrder:
 
     def add(self, key: bytes) -> bool:
         """Record a new key, and return whether this object is still worth keeping. O(1)."""
-        self._buckets[crc32(key) >> self._shift].append(key)
+        self._buckets[self.hash_of(key) >> self._shift].append(key)
         self._writes_left -= 1
         return self._writes_left > 0
 
@@ -67,28 +70,30 @@ class ScanOrder:
         empty_pages, start = divmod(cursor, 1 << _HASH_BITS)
         if self._unhashed:
             failed_attempts = min(empty_pages // (len(live) // STEP_KEYS + 1), _HASH_BITS)
-            self._hash(max(STEP_KEYS, count * _STEP_KEYS_PER_COUNT) << failed_attempts)
+            self._sort_in(max(STEP_KEYS, count * _STEP_KEYS_PER_COUNT) << failed_attempts)
             if self._unhashed:
                 return cursor + (1 << _HASH_BITS), []
+        hash_of = self.hash_of
         first = start >> self._shift
         stop = min(len(self._buckets), first + count * _BUCKETS_PER_COUNT)
         page: list[bytes] = []
         for at in range(first, stop):
             distinct = dict.fromkeys(self._buckets[at])  # A key may have been added again.
-            bucket = self._buckets[at] = sorted(filter(live.__contains__, distinct), key=crc32)
-            page += bucket[bisect_left(bucket, start, key=crc32) :] if at == first else bucket
+            bucket = self._buckets[at] = sorted(filter(live.__contains__, distinct), key=hash_of)
+            page += bucket[bisect_left(bucket, start, key=hash_of) :] if at == first else bucket
             if len(page) > count:
                 # No cursor can separate keys with the same hash value.
-                end = bisect_right(page, crc32(page[count - 1]), count, key=crc32)
+                end = bisect_right(page, hash_of(page[count - 1]), count, key=hash_of)
                 if end < len(page):
-                    return crc32(page[end]), page[:end]
+                    return hash_of(page[end]), page[:end]
         return (stop << self._shift if stop < len(self._buckets) else 0), page
 
-    def _hash(self, count: int) -> None:
+    def _sort_in(self, count: int) -> None:
         """Move up to ``count`` keys to their buckets."""
         buckets = self._buckets
         shift = self._shift
+        hash_of = self.hash_of
         kept = max(0, len(self._unhashed) - count)
         for key in self._unhashed[kept:]:
-            buckets[crc32(key) >> shift].append(key)
+            buckets[hash_of(key) >> shift].append(key)
         del self._unhashed[kept:]

@@ -32,6 +32,7 @@ exceeds the listpack limits. Its only other effects are on ZSCAN and the sign of
 
 from __future__ import annotations
 
+from binascii import crc32
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -43,6 +44,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.base.starting import load
 from pyredis.data.structures.index import KeyIndex
+from pyredis.data.structures.scan_order import ScanHash
 from pyredis.data.structures.weight import weight, weights
 from pyredis.protocol.doubles import parse_range_double
 
@@ -374,7 +376,7 @@ class ZSet:
             order = list(order)
         return [order[rank] for rank in rng.sample(range(length), count)]
 
-    def scan(self, cursor: int, count: int) -> tuple[int, list[Entry]]:
+    def scan(self, cursor: int, count: int, hash_of: ScanHash = crc32) -> tuple[int, list[Entry]]:
         """Return the next cursor (0 at the end) and a page of entries. `count` must be at least 1.
 
         A small set is returned whole and in order, regardless of the cursor. A large one uses
@@ -384,7 +386,7 @@ class ZSet:
             return 0, list(self.order)
         if self.index is None:
             self.index = KeyIndex(self._keys())
-        cursor, members = self.index.scan(self.scores, cursor, count)
+        cursor, members = self.index.scan(self.scores, cursor, count, hash_of)
         scores = self.scores
         return cursor, [(scores[member], member) for member in members]
 

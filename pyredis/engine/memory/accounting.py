@@ -35,11 +35,12 @@ value it saves 0, because ``measure_changed`` adds the whole size when it first 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import Database
+from pyredis.data.keyspace.keyspace import NO_LIMIT
 from pyredis.data.keyspace.observers import set_account
 from pyredis.data.keyspace.packing import IMMUTABLE_CLASSES
 from pyredis.data.structures.weight import string_bytes, weight
@@ -54,10 +55,18 @@ EXPIRY_BYTES: Final = 96
 
 _SCAN_KEYS: Final = 500  # keys measured between clock checks
 
+_Keys = dict[bytes, None]
+
 
 def key_bytes(db: Database, key: bytes) -> int:
     """Return the memory size of a key without its value: name, table entry and TTL."""
     return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
+
+
+def entry_bytes(db: Database, key: bytes) -> int:
+    """Return the memory size of an existing key with its value."""
+    value = db.data[key]
+    return key_bytes(db, key) + type_of(value).memory_bytes(value)
 
 
 @dataclass(slots=True)
@@ -66,6 +75,8 @@ class Totals:
 
     bytes: int = 0
     pending_keys: int = 0  # that the initial scan has yet to visit
+    value_bytes_max: int = NO_LIMIT  # set by the evictor: a larger value can never fit
+    oversized: _Keys = field(default_factory=dict)  # the keys that got such a value
 
 
 class MemoryAccount:
@@ -121,7 +132,10 @@ class MemoryAccount:
         else:
             growth = -self._release(key, old)
         if type(new) in IMMUTABLE_CLASSES:
-            growth += string_bytes(new)
+            size = string_bytes(new)
+            growth += size
+            if size > self._totals.value_bytes_max:
+                self._totals.oversized[key] = None
         else:
             self._measure_later(key)
         self._grow(growth)
@@ -183,6 +197,8 @@ class MemoryAccount:
             self.sizes[key] = size
             self._grow(growth)
             self._packer.measured(key, growth)
+            if size > self._totals.value_bytes_max:
+                self._totals.oversized[key] = None
 
     # The initial scan
 
@@ -208,14 +224,14 @@ class MemoryAccount:
 class MemoryAccounting:
     """The memory accounting of all databases of a server, with one ``MemoryAccount`` for each."""
 
-    __slots__ = ("_accounts", "_clock", "_ks", "_totals", "is_enabled")
+    __slots__ = ("_accounts", "_clock", "_ks", "is_enabled", "totals")
 
     def __init__(self, ks: Keyspace, clock: Clock) -> None:
         """Start with memory accounting disabled."""
         self._ks = ks
         self._clock = clock
         self._accounts: list[MemoryAccount] = []
-        self._totals = Totals()
+        self.totals = Totals()
         self.is_enabled = False
 
     def enable(self) -> None:
@@ -223,7 +239,7 @@ class MemoryAccounting:
         if not self.is_enabled:
             self.is_enabled = True
             for db in self._ks.dbs:
-                account = MemoryAccount(db, self._totals)
+                account = MemoryAccount(db, self.totals)
                 set_account(db, account)
                 self._accounts.append(account)
 
@@ -231,18 +247,18 @@ class MemoryAccounting:
         """Disable accounting and discard the accounts."""
         self.is_enabled = False
         self._accounts = []
-        self._totals = Totals()
+        self.totals = Totals()
         for db in self._ks.dbs:
             set_account(db, None)
 
     @property
     def complete(self) -> bool:
         """Whether accounting is enabled and the initial measurement of all keys has finished."""
-        return self.is_enabled and not self._totals.pending_keys
+        return self.is_enabled and not self.totals.pending_keys
 
     def run_initial_scan(self, budget_ns: int) -> bool:
         """Continue the initial measurement for about ``budget_ns``. Return True once complete."""
-        if not self._totals.pending_keys:
+        if not self.totals.pending_keys:
             return True
         end_ns = self._clock.monotonic_ns() + budget_ns
         for account in self._accounts:
@@ -260,7 +276,7 @@ class MemoryAccounting:
         if self._ks.unmeasured:
             for account in self._accounts:
                 account.measure_changed()
-        return self._totals.bytes
+        return self.totals.bytes
 
     def _check(self) -> None:
         """Assert that the running totals equal a full recount.
@@ -280,7 +296,7 @@ class MemoryAccounting:
             assert account.sizes.keys() == {
                 key for key, value in db.data.items() if type(value) not in IMMUTABLE_CLASSES
             }
-        assert self._totals.bytes == sum(account.bytes for account in self._accounts)
+        assert self.totals.bytes == sum(account.bytes for account in self._accounts)
 
 
 def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:

@@ -60,6 +60,11 @@ class Sampler:
         """Return whether the policy allows to evict any of the keys that exist."""
         return self._may_evict and any(map(self._eligible_keys, self._ks.dbs))
 
+    def is_eligible(self, db: Database, key: bytes) -> bool:
+        """Return whether a key exists, and the policy allows to evict it."""
+        is_hidden = self._ks.hidden_slots and self._ks.in_hidden_slot(key)
+        return self._may_evict and key in self._eligible_keys(db) and not is_hidden
+
     def victim(self, samples: int) -> tuple[Database, bytes] | None:
         """Return the next key to evict, with its database, or None if no key is eligible.
 

@@ -284,10 +284,7 @@ class Session:
 
         Per-object overhead is included, since it far exceeds the content of small objects.
         """
-        total = _STATE_BYTES + self.names_bytes + self.reader.memory_bytes(OBJECT_BYTES)
-        total += self.held_bytes
-        if self.name or self.lib_name or self.lib_ver:
-            total += len(self.name) + len(self.lib_name) + len(self.lib_ver)
+        total = self.lasting_bytes() + self.reader.memory_bytes(OBJECT_BYTES) + self.held_bytes
         if self.out:
             # Redis puts short replies in a buffer that exists already, so they evict nobody.
             ready_bytes = self.output_bytes() + OBJECT_BYTES * len(self.out)
@@ -296,6 +293,13 @@ class Session:
             total += self.unsent_bytes + OBJECT_BYTES * self.unsent_pieces
         if self.multi is not None:
             total += self.transaction_size().memory_bytes
+        return total
+
+    def lasting_bytes(self) -> int:
+        """Return the part of ``memory_bytes`` that is neither input, output nor queued. O(1)."""
+        total = _STATE_BYTES + self.names_bytes
+        if self.name or self.lib_name or self.lib_ver:
+            total += len(self.name) + len(self.lib_name) + len(self.lib_ver)
         blocked = self.blocked
         if blocked is not None:
             if blocked.weight is None:

@@ -98,6 +98,11 @@ class LiveIndex:
         return 1 - remaining / max(1, remaining, self._backlog_peak)
 
     @property
+    def backlog_keys(self) -> int:
+        """The number of keys in the backlog."""
+        return len(self._backlog)
+
+    @property
     def is_busy(self) -> bool:
         """Whether a refresh is unfinished."""
         return bool(self._unfinished)

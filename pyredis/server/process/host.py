@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import faulthandler
+import mmap
 import os
 import signal
 import socket
@@ -98,6 +99,14 @@ class ProcessHost(Host):
     def memory(self) -> MemoryUse:
         """Return the current memory use of the process."""
         return MemoryUse(*usage.memory_bytes())
+
+    def can_allocate(self, size_bytes: int) -> bool:
+        """Map so much memory, without touching it, and return whether the system has agreed."""
+        try:
+            mmap.mmap(-1, size_bytes, access=mmap.ACCESS_COPY).close()
+        except (OSError, OverflowError):
+            return False
+        return True
 
     def cpu(self) -> CpuUse:
         """Return the CPU seconds used by the process, its children and the calling thread."""

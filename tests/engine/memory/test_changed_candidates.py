@@ -33,7 +33,7 @@ CHANGES = [
     "DEBUG RELOAD|PERSIST {key}",
 ]
 TTL_S = 100
-HUGE = (0, b"huge")  # a key without a TTL that alone exceeds the limit
+HUGE = (0, b"huge")  # a key without a TTL that exceeds the limit, but is too small to be refused
 
 
 def server_with(policy: str) -> EngineClient:
@@ -74,7 +74,8 @@ def test_eviction_goes_by_what_is_eligible_after_a_change(policy: str) -> None:
         change_a_candidate(client, change)
         before = ttls(client)
         # Lowering the limit instead would empty the pool.
-        run(client, "CONFIG RESETSTAT", "SETRANGE huge 50000 x")
+        run(client, "CONFIG RESETSTAT")
+        client("SET", "huge", bytes(16_000))
         after = set(ttls(client))
         if policy.startswith("volatile"):
             assert after == {HUGE, *(key for key, ttl in before.items() if ttl == -1)}, change

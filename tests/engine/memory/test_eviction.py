@@ -477,7 +477,8 @@ def test_a_slow_script_keeps_its_keys_while_other_clients_are_answered() -> None
     caller, _, requests, replies = slow_pair()
     caller("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", "maxmemory", used(caller) + 50_000)
     requests.append(("PING",))
-    script = f"redis.call('SETRANGE', 'k', 99999, 'x') {SLOW_LOOP} return redis.call('STRLEN', 'k')"
+    write = "redis.call('SET', 'k', string.rep('x', 100000))"
+    script = f"{write} {SLOW_LOOP} return redis.call('STRLEN', 'k')"
     assert caller("EVAL", script, 0) == 100_000
     assert (replies[0][:4], caller("EXISTS", "k")) == (b"BUSY", 0)
 

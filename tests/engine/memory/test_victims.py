@@ -215,7 +215,7 @@ def test_noloop_does_not_hide_an_eviction_that_the_client_has_caused() -> None:
 def test_a_full_server_accepts_writes_from_the_next_command_after_a_deletion(
     client: EngineClient,
 ) -> None:
-    run(client, "CONFIG SET maxmemory 40000", "SETRANGE large 50000 x")
+    run(client, "SETRANGE large 50000 x", "CONFIG SET maxmemory 40000")
     refused, _, accepted = pipeline(client, "SET k v", "DEL large", "SET k v")
     assert (refused[:3], accepted) == (b"OOM", b"OK")
 
@@ -273,11 +273,10 @@ def run_due_batches(client: EngineClient) -> None:
         client.tick()
 
 
-def test_a_write_waits_until_the_data_is_measured_against_a_new_limit() -> None:
+def test_the_part_of_the_data_that_is_measured_counts_at_once() -> None:
     client = slow_server(2100)
-    assert pipeline(client, "CONFIG SET maxmemory 1", "SET k v") == [b"OK"]
-    run_due_batches(client)
-    assert client.take().startswith(b"-OOM")
+    assert pipeline(client, "CONFIG SET maxmemory 1", "SET k v")[1].startswith(b"OOM")
+    assert client.node.evictor.is_measuring
 
 
 def test_a_lowered_limit_delays_no_write_and_is_reached_without_further_input() -> None:
@@ -305,18 +304,6 @@ def test_noloop_applies_to_a_write_that_has_helped_to_evict() -> None:
     run(client, *(f"SET {number} v EX 1000" for number in range(100)))
     run(client, "HELLO 3", "CLIENT TRACKING ON NOLOOP", "GET k")
     assert pipeline(client, "CONFIG SET maxmemory 1", "SET k v") == [b"OK", b"OK"]
-
-
-@pytest.mark.parametrize(
-    ("request_text", "waits"),
-    [("GET k", False), ("PUBLISH c m", False), ("CLIENT ID", False), ("EVAL return 0", True)],
-)
-def test_only_what_may_use_more_memory_waits_for_the_measurement(
-    request_text: str, waits: bool
-) -> None:
-    client = slow_server(2100)
-    replies = pipeline(client, "CONFIG SET maxmemory 1gb", request_text)
-    assert len(replies) == (1 if waits else 2)
 
 
 def test_a_woken_client_keeps_its_turn_during_the_measurement() -> None:

@@ -1,0 +1,248 @@
+"""Nothing is evicted in vain, the limit holds, and a write without memory changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from random import Random
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+
+from pyredis.base.copying import overwrite
+from pyredis.engine.limits import PICKS_MAX
+from pyredis.protocol.resp import encode_command
+from tests.support import EngineClient, PyredisProcess, new_client, to_argv
+from tests.support.clocks import TickingClock
+
+LIMIT = 1_000_000
+KEYS = 2000
+
+
+def cache(policy: str = "allkeys-lru") -> EngineClient:
+    """Return a server that small keys with a TTL fill to about three quarters."""
+    client = new_client(maxmemory=LIMIT, maxmemory_policy=policy)
+    send(client, [("SET", number, "v" * 20, "EX", 1000) for number in range(KEYS)])
+    assert client("DBSIZE") == KEYS
+    return client
+
+
+def send(client: EngineClient, requests: Sequence[Sequence[Any]]) -> list[Any]:
+    """Send a pipeline in pieces, as a network does, and return the replies."""
+    data = b"".join(encode_command(to_argv(each)) for each in requests)
+    for start in range(0, len(data), 60_000):
+        client.engine.begin_batch()
+        client.engine.feed(client.session, data[start : start + 60_000])
+        client.engine.end_batch()
+        client.engine.cron()
+    while client.session.is_preempted:
+        client.tick()
+    return client.replies()
+
+
+def usage(client: EngineClient) -> float:
+    return client.node.memory.used_bytes() / client.engine.config.maxmemory
+
+
+@pytest.fixture
+def slow_clock(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a test make time pass with each reading of the clock, so that budgets run out."""
+    monkeypatch.setattr("tests.support.ManualClock", lambda: TickingClock(0))
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
+def test_unsent_replies_cost_no_keys_and_refuse_no_writes(policy: str) -> None:
+    reader = cache(policy)
+    writer = reader.another()
+    writer("SET", "large", "x" * 50_000)
+    for _ in range(40):
+        reader.send("GET", "large")
+        reader.engine.cron()
+    assert usage(writer) > 2
+    assert (writer("SET", "k", "v"), writer("DBSIZE")) == (b"OK", KEYS + 2)
+
+
+HUGE = "x" * 1_200_000
+TOO_LARGE = {
+    "a value": [("SET", "k", HUGE, "EX", 1000)],
+    "many values": [("MSET", *(word for at in range(120) for word in (f"k{at}", "x" * 10_000)))],
+    "a transaction": [("MULTI",), *[("RPUSH", "k", "x" * 5000)] * 300, ("EXEC",)],
+    "a script's argument": [("EVAL", "return redis.call('SET', 'k', ARGV[1])", 0, HUGE)],
+    "padding": [("SETRANGE", "k", 1_200_000, "x")],
+    "a bit": [("SETBIT", "k", 10_000_000, 1)],
+    "a field": [("BITFIELD", "k", "SET", "u8", 10_000_000, 1)],
+    "a sketch": [("CMS.INITBYDIM", "k", 100_000, 5)],
+    "a top list": [("TOPK.RESERVE", "k", 5, 100_000, 5, 0.9)],
+    "a Bloom filter": [("BF.RESERVE", "k", 0.001, 1_000_000)],
+    "a cuckoo filter": [("CF.RESERVE", "k", 2_000_000)],
+}
+
+
+@pytest.mark.parametrize("policy", ["allkeys-lru", "volatile-ttl", "noeviction"])
+@pytest.mark.parametrize("write", TOO_LARGE)
+def test_a_write_that_could_never_fit_is_refused(write: str, policy: str) -> None:
+    client = cache(policy)
+    assert any(reply.startswith(b"OOM") for reply in send(client, TOO_LARGE[write]))
+    assert (client("EXISTS", "k"), client("DBSIZE")) == (0, KEYS)
+    assert client("SET", "k", "v") == b"OK"
+
+
+def test_a_copy_and_a_payload_are_judged_by_their_values() -> None:
+    client = new_client()
+    client("SETRANGE", "source", 800_000, "x")
+    payload = client("DUMP", "source")
+    client("CONFIG", "SET", "maxmemory", LIMIT)
+    assert client("COPY", "source", "k").startswith(b"OOM")
+    assert client("RESTORE", "k", 0, payload).startswith(b"OOM")
+
+
+def test_keys_without_a_ttl_make_no_room_under_a_volatile_policy() -> None:
+    client = new_client(maxmemory=LIMIT, maxmemory_policy="volatile-lru")
+    send(client, [("SET", "kept", "x" * 400_000), ("SET", "cached", "x" * 200_000, "EX", 1000)])
+    assert send(client, [("SET", "k", "x" * 600_000)])[0].startswith(b"OOM")
+    assert client("DBSIZE") == 2
+    assert send(client, [("SET", "k", "x" * 400_000)]) == [b"OK"]
+    assert client("KEYS", "*") == [b"kept", b"k"]
+
+
+@pytest.mark.parametrize("command", ["SET", "RPUSH"])
+def test_a_value_that_turns_out_too_large_is_evicted_alone(command: str) -> None:
+    client = cache()
+    client("EVAL", f"redis.call('{command}', 'k', string.rep('x', 1200000))", 0)
+    assert (client("EXISTS", "k"), client("DBSIZE")) == (0, KEYS)
+
+
+@pytest.mark.usefixtures("slow_clock")
+@pytest.mark.parametrize("is_script", [True, False], ids=["scripts", "large values"])
+def test_long_writes_do_not_outrun_eviction(is_script: bool) -> None:
+    client = cache()
+    client.clock.step_us = 1000
+    script = "for i = 1, 500 do redis.call('SET', ARGV[1] .. ':' .. i, 'v') end"
+    for at in range(20):
+        client(*(("EVAL", script, 0, at) if is_script else ("SET", f"k{at}", "x" * 150_000)))
+        assert usage(client) < 1.5
+
+
+@pytest.mark.usefixtures("slow_clock")
+def test_a_lowered_limit_is_reached_in_steps() -> None:
+    client = cache()
+    client.clock.step_us = 300
+    client("CONFIG", "SET", "maxmemory", LIMIT // 4)
+    assert client("SET", "k", "v") == b"OK"
+    assert usage(client) > 2
+
+
+@pytest.mark.usefixtures("slow_clock")
+def test_no_write_waits_for_the_measurement() -> None:
+    client = cache()
+    client("CONFIG", "SET", "maxmemory", 0)
+    client.clock.step_us = 10_000
+    requests = [("CONFIG", "SET", "maxmemory", "1gb"), *[("INCR", f"k{at}") for at in range(9)]]
+    data = b"".join(encode_command(to_argv(each)) for each in requests)
+    assert client.raw(data) == b"+OK\r\n" + b":1\r\n" * 9
+    assert client.node.evictor.is_measuring
+
+
+@pytest.mark.usefixtures("slow_clock")
+@pytest.mark.parametrize("documents", [10, 50])
+def test_search_stays_near_the_limit(documents: int) -> None:
+    pytest.importorskip("lark")
+    client, rng = new_client(maxmemory=LIMIT), Random(1)
+    client("FT.CREATE", "i", "SCHEMA", "t", "TEXT")
+    client.clock.step_us = 4000
+    stored = 0
+    for at in range(12):
+        texts = [" ".join(f"w{rng.random()}" for _ in range(15)) for _ in range(documents)]
+        writes = [("HSET", f"{at}:{each}", "t", text) for each, text in enumerate(texts)]
+        reply = send(client, [("MULTI",), *writes, ("EXEC",)])[-1]
+        stored += documents if isinstance(reply, list) else 0
+    client.clock.step_us = 0
+    assert client("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [stored]
+    assert 0.7 < usage(client) < 1.5
+
+
+@pytest.mark.parametrize(
+    ("add", "pick"),
+    [("SADD k a", "SRANDMEMBER"), ("HSET k a 1", "HRANDFIELD"), ("ZADD k 1 a", "ZRANDMEMBER")],
+)
+def test_random_members_have_a_limit(add: str, pick: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    client = new_client()
+    client(*add.split())
+    assert client(pick, "k", -PICKS_MAX - 1).endswith(b"cannot be less than -1000000")
+    assert client(pick, "k", 2**62) == [b"a"]
+    monkeypatch.setattr("pyredis.engine.limits.PICKS_MAX", 3)
+    assert client(pick, "k", -3) == [b"a"] * 3
+
+
+# The memory of the process
+
+PADDING = ["SETRANGE {} 9000 x", "SETBIT {} 72000 1", "BITFIELD {} SET u8 72000 1"]
+
+
+@pytest.mark.parametrize("key", ["missing", "fixed", "edited"])
+@pytest.mark.parametrize("write", PADDING)
+def test_a_failed_allocation_changes_nothing(
+    write: str, key: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def fail_midway(buffer: bytearray, offset: int, data: bytes) -> None:
+        overwrite(buffer, offset, data[:100])
+        if len(data) > 100:
+            raise MemoryError
+
+    client = new_client()
+    send(client, [("SET", "fixed", "v"), ("SETRANGE", "edited", 0, "v")])
+    before = client("MGET", "missing", "fixed", "edited")
+    monkeypatch.setattr("pyredis.commands.data.strings.overwrite", fail_midway)
+    words = write.format(key).split()
+    assert client(*words).startswith(b"OOM")
+    assert client("EVAL", "return redis.call(unpack(ARGV))", 0, *words).startswith(b"OOM")
+    assert client("MGET", "missing", "fixed", "edited") == before
+
+
+def test_a_copy_that_fails_keeps_the_destination(monkeypatch: pytest.MonkeyPatch) -> None:
+    client = new_client()
+    send(client, [("XADD", "source", "*", "a", "b"), ("SET", "k", "v")])
+    monkeypatch.setattr(
+        "pyredis.data.structures.streams.Stream.copy", Mock(side_effect=MemoryError)
+    )
+    assert client("COPY", "source", "k", "REPLACE").startswith(b"OOM")
+    assert client("GET", "k") == b"v"
+
+
+def test_writes_are_refused_while_the_system_has_no_reserve() -> None:
+    client = new_client()
+    client("SET", "k", "v")
+    client.engine.host.can_allocate = lambda size_bytes: False
+    client.engine.cron()
+    assert b"system grants" in client("SET", "other", "v")
+    assert (client("GET", "k"), client("DEL", "k")) == (b"v", 1)
+    del client.engine.host.can_allocate
+    client.engine.cron()
+    assert client("SET", "other", "v") == b"OK"
+
+
+@pytest.fixture
+def limited(tmp_path: Path) -> Iterator[PyredisProcess]:
+    """A server with an AOF, whose address space may grow by 200 MB."""
+    server = PyredisProcess("--dir", str(tmp_path), "--appendonly", "yes")
+    assert server.client()("SET", "first", "v") == b"OK"
+    resource, pid = pytest.importorskip("resource"), server.process.pid
+    pages = int(Path(f"/proc/{pid}/statm").read_bytes().split()[0])
+    size_bytes = pages * resource.getpagesize() + 200_000_000
+    resource.prlimit(pid, resource.RLIMIT_AS, (size_bytes, size_bytes))
+    yield server
+    server.close()
+
+
+@pytest.mark.slow
+@pytest.mark.linux("limits the address space of another process")
+def test_a_process_without_memory_refuses_writes_and_goes_on(limited: PyredisProcess) -> None:
+    client = limited.client()
+    assert client("SETRANGE", "k", 500_000_000, "x").startswith(b"OOM")
+    assert client("SET", "k", b"x" * 70_000_000).startswith(b"OOM")
+    stored = 0
+    while (reply := client("SET", stored, b"x" * 100_000)) == b"OK":
+        stored += 1
+    assert reply.startswith(b"OOM")
+    assert client("DBSIZE") == stored + 1 > 500
