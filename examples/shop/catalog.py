@@ -4,6 +4,7 @@ If Redis is unreachable, reads go to the database, so this service never waits f
 The environment variables are described in README.md.
 """
 
+import contextlib
 import logging
 import os
 import sqlite3
@@ -16,7 +17,7 @@ import redis
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from pyredis.caching import Cache, cached
+from pyredis.caching import Cache, UnavailableError, cached
 
 app = flask.Flask(__name__)
 counts = Counter()
@@ -65,7 +66,10 @@ def get_product(product_id):
 @app.put("/products/<int(max=999999):product_id>/cents/<int(max=999999):cents>")
 def set_price(product_id, cents):
     query("UPDATE products SET cents = ? WHERE id = ?", cents, product_id)
-    load_product.invalidate(product_id)  # after the commit, or a reader could cache the old price
+    # After the commit, or a reader could cache the old price. During a failover, a late price is
+    # better for this shop than a failed request; the cache repeats the invalidation by itself.
+    with contextlib.suppress(UnavailableError):
+        load_product.invalidate(product_id)
     return get_product(product_id)
 
 

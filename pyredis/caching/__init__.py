@@ -9,7 +9,9 @@ See docs/caching.md. The algorithm, in reading order:
 
     policy.py       lifetimes of a value, and the limit on misses
     scripts.py      an entry in Redis, and the atomic operations on it
-    logic.py        the patterns: cache-aside with leases, write-through, write-behind
+    request.py      the state of one call
+    reading.py      cache-aside with leases
+    writing.py      invalidation, write-through, write-behind
     changes.py      invalidations that survive an outage or a failover
     tags.py         invalidating many values at once
     write_queue.py  the queue of write-behind, with fencing tokens
@@ -17,7 +19,9 @@ See docs/caching.md. The algorithm, in reading order:
 Around it:
 
     cache.py        ``Cache`` and ``AsyncCache``
-    decorator.py    ``cached``, and its keys
+    logic.py        their state and options
+    decorator.py    ``cached``
+    arguments.py    the keys of a function's calls
     values.py       the serializer
     steps.py        generators that run under both threads and asyncio
     backend.py      commands to Redis, with a deadline and a circuit breaker
@@ -40,8 +44,8 @@ from pyredis.caching.errors import (
     SerializationError,
     UnavailableError,
 )
-from pyredis.caching.logic import DELETED
 from pyredis.caching.policy import Policy
+from pyredis.caching.writing import DELETED
 
 __all__ = [
     "DELETED",

@@ -9,6 +9,7 @@ callers therefore queues here, where it costs nothing, and only a few commands a
 """
 
 import itertools
+import math
 import random
 import threading
 import time
@@ -39,6 +40,19 @@ _SLICES = 10  # A timeout is waited for in this many parts.
 _TIMEOUTS_MAX = 10  # the limit of a probe, and of a wait that is not due to Redis
 _IN_FLIGHT_MAX = 16  # commands with the same script and node
 _BATCH_MAX = 100  # keys in one command
+_PIPELINE_MAX = 1000  # keys in one pipeline, which must be answered within the timeout
+_SOCKET_TIMEOUT = 5  # seconds; redis-py's default
+_ALONE = object()  # in place of a reply: the command must be sent by itself
+# Only a command that is sent by itself follows a redirection, or waits for a slot.
+_NEEDS_CLIENT = (
+    exceptions.AskError,
+    exceptions.TryAgainError,
+    exceptions.ClusterDownError,
+    exceptions.NoScriptError,
+)
+
+ScriptCall = tuple[Sequence[bytes], Sequence[object]]
+"""The keys and the other arguments of a script."""
 
 _Attempt = Callable[[str], Steps[Any]]  # sends a command to the node of this name
 
@@ -104,6 +118,77 @@ class Backend:
             return self._send(attempt, keys[0], is_vital=True)
         return self._in_turn(script, attempt, keys[0])
 
+    def run_each(self, script: Script, calls: Sequence[ScriptCall]) -> Steps[list[Any]]:
+        """Return the reply, or else the UnavailableError, of each of many calls of a script.
+
+        The calls for one node travel together, in a pipeline.
+        """
+        replies: list[Any] = [_ALONE] * len(calls)
+        for positions in self._pipelines(calls) if len(calls) > 1 else ():
+            part = [calls[at] for at in positions]
+            attempt = partial(self._evaluate_all, script, part)
+            try:
+                found = yield from self._in_turn(script, attempt, part[0][0][0])
+            except UnavailableError as error:
+                found = [error] * len(part)
+            for at, reply in zip(positions, found, strict=True):
+                replies[at] = reply
+        failures: dict[str, UnavailableError] = {}  # by node
+        for at, (keys, arguments) in enumerate(calls):
+            reply = replies[at]
+            if reply is _ALONE or isinstance(reply, _NEEDS_CLIENT):
+                failure = failures.get(self.node_of(keys[0])) if failures else None
+                try:
+                    replies[at] = failure or (yield from self.run(script, keys, *arguments))
+                except UnavailableError as error:
+                    replies[at] = failures[self.node_of(keys[0])] = error
+            elif isinstance(reply, _ERRORS):
+                replies[at] = self._failure(reply, keys[0])
+        return replies
+
+    def _pipelines(self, calls: Sequence[ScriptCall]) -> Iterator[list[int]]:
+        """Yield the positions of calls that can share a pipeline: they have the same node."""
+        by_node = defaultdict[str, list[int]](list)
+        for at, (keys, _) in enumerate(calls):
+            by_node[self.node_of(keys[0])].append(at)
+        if self.is_cluster:
+            by_node.pop("", None)
+        for positions in by_node.values():
+            size = _PIPELINE_MAX // max(len(calls[at][0]) for at in positions)
+            yield from (positions[at : at + size] for at in range(0, len(positions), size))
+
+    def _evaluate_all(
+        self, script: Script, calls: Sequence[ScriptCall], node: str
+    ) -> Steps[list[Any]]:
+        commands = [("EVALSHA", script.digest, len(keys), *keys, *rest) for keys, rest in calls]
+        commands[0] = ("EVAL", script.source, *commands[0][2:])  # the node may not know it yet
+        try:
+            replies: list[Any] = yield from self._call(node, 1, self._pipeline(node, commands))
+        except exceptions.ConnectionError as error:
+            if not self.is_cluster or _is_pool_full(error):
+                raise
+            return [_ALONE] * len(calls)
+        return replies
+
+    def _pipeline(self, node: str, commands: Sequence[Sequence[object]]) -> Callable[[], Any]:
+        """Return a function that sends commands to a node, and returns the replies and errors."""
+
+        def execute() -> Any:
+            client = self._client
+            if node:
+                target = client.get_node(node_name=node)
+                if target is None:
+                    raise exceptions.ConnectionError(f"{node} has left the cluster")
+                if hasattr(target, "execute_pipeline"):
+                    return _execute_on_node(target, commands)
+                client = client.get_redis_connection(target)
+            pipeline = client.pipeline(transaction=False)
+            for command in commands:
+                pipeline.execute_command(*command, NEVER_DECODE=True)
+            return pipeline.execute(raise_on_error=False)
+
+        return execute
+
     def _in_turn(self, script: Script, attempt: _Attempt, key: bytes) -> Steps[Any]:
         """Queue for ``_send``. That needs no deadline, since the commands under way have one."""
         node = self.node_of(key)
@@ -142,27 +227,31 @@ class Backend:
 
     def replicate(
         self, script: Script, key: bytes, arguments: Sequence[object], replicas: int
-    ) -> Steps[list[Any]]:
-        """Run a vital script and WAIT, and return both replies. Raises UnavailableError."""
-        # In one pipeline, since WAIT concerns the writes of its own connection.
-        commands = [
-            ("EVAL", script.source, 1, key, *arguments),
-            ("WAIT", replicas, milliseconds(self._timeout)),
-        ]
+    ) -> Steps[tuple[Any, int]]:
+        """Run a vital script and WAIT, and return both replies. Raises UnavailableError.
 
-        def execute(node: str) -> Any:
-            target = self._client.get_node(node_name=node) if node else None
-            if hasattr(target, "execute_pipeline"):
-                return _execute_on_node(target, commands)
-            pipeline = self._client.pipeline(transaction=False)
-            routing = {"target_nodes": target} if target else {}
-            for command in commands:
-                pipeline.execute_command(*command, **routing)
-            return pipeline.execute()
+        The script runs again if the client's own timeout is too short for one WAIT.
+        """
 
-        return self._send(
-            lambda node: self._call(node, None, partial(execute, node)), key, is_vital=True
-        )
+        def attempt(node: str) -> Steps[tuple[Any, int]]:
+            options = getattr(self._pool(node), "connection_kwargs", {})
+            patience = options.get("socket_timeout", _SOCKET_TIMEOUT) or math.inf
+            rounds = max(1, math.ceil(2 * self._timeout / patience))
+            # In one pipeline, since WAIT concerns the writes of its own connection.
+            commands = [
+                ("EVAL", script.source, 1, key, *arguments),
+                ("WAIT", replicas, milliseconds(self._timeout / rounds)),
+            ]
+            for _ in range(rounds):
+                reply, confirmed = yield from self._call(node, None, self._pipeline(node, commands))
+                for each in (reply, confirmed):
+                    if isinstance(each, Exception):
+                        raise each
+                if confirmed >= replicas:
+                    break
+            return reply, confirmed
+
+        return self._send(attempt, key, is_vital=True)
 
     def _evaluate(
         self,
@@ -378,15 +467,12 @@ class Backend:
 
 
 async def _execute_on_node(node: Any, commands: Sequence[Sequence[object]]) -> list[Any]:
-    """Return the replies of a node of an asyncio cluster client.
+    """Return the replies and errors of a node of an asyncio cluster client.
 
     The client's own pipeline answers a full pool by closing all connections, also those in use.
     """
-    sent = [PipelineCommand(at, *command) for at, command in enumerate(commands)]
+    sent = [PipelineCommand(at, *command, NEVER_DECODE=True) for at, command in enumerate(commands)]
     await node.execute_pipeline(sent)
-    for each in sent:
-        if isinstance(each.result, Exception):
-            raise each.result
     return [each.result for each in sent]
 
 

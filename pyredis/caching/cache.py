@@ -1,23 +1,25 @@
-"""``Cache`` and ``AsyncCache``: the blocking and the asyncio interface to ``logic.py``."""
+"""``Cache`` and ``AsyncCache``: the blocking and the asyncio interface to the patterns."""
 
 from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, Self, TypeVar, Unpack, overload
 
-from pyredis.caching.logic import Loader, Logic, Writer
+import redis.asyncio
+
 from pyredis.caching.policy import Options
+from pyredis.caching.reading import BulkLoader, Loader, Reading
 from pyredis.caching.steps import TaskDriver, ThreadDriver
+from pyredis.caching.writing import Writer, Writing
 
 T = TypeVar("T")
-BulkLoader = Callable[[list[str]], Any]
 QueueWriter = Callable[[str, Any, int], Any]
 ErrorHandler = Callable[[str, Any, Exception], Any]
 
 
-class Cache(Logic[ThreadDriver]):
+class Cache(Reading[ThreadDriver], Writing[ThreadDriver]):
     """A cache in Redis, which threads may share."""
 
     _new_driver = ThreadDriver
-    _is_async = False
+    _package = redis
 
     @overload
     def get(self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
@@ -76,7 +78,7 @@ class Cache(Logic[ThreadDriver]):
         return self._driver.run(self._get_many(keys, loader, options))
 
     def set(self, key: str, value: Any, **options: Unpack[Options]) -> bool:
-        """Cache a value. Return False if Redis did not confirm; the key is then deleted later.
+        """Replace a key's value. Return False if Redis has not stored the new one.
 
         Args:
             key: The key, without the namespace.
@@ -84,6 +86,7 @@ class Cache(Logic[ThreadDriver]):
             **options: Fields of ``Policy`` for this call.
 
         Raises:
+            UnavailableError: The old value may still be cached, as for ``invalidate``.
             SerializationError: The value cannot be serialized. Nothing has been changed.
             TypeError: An argument has the wrong type, or an option is unknown.
             ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
@@ -91,14 +94,14 @@ class Cache(Logic[ThreadDriver]):
         return self._driver.run(self._write(key, value, None, options))
 
     def invalidate(self, key: str) -> bool:
-        """Delete a value, and keep running loaders from storing theirs.
-
-        Return False if Redis did not confirm; the deletion is then retried in the background.
+        """Delete a value, and keep running loaders from storing theirs. Return True.
 
         Args:
             key: The key, without the namespace.
 
         Raises:
+            UnavailableError: Redis did not confirm. The deletion is retried in the background for
+                as long as this process runs.
             TypeError: The key is not a string.
             ValueError: The key begins with ``{#``, which is reserved.
         """
@@ -111,6 +114,7 @@ class Cache(Logic[ThreadDriver]):
             tag: A name that was given in ``tags``.
 
         Raises:
+            UnavailableError: Redis did not confirm, as for ``invalidate``.
             TypeError: The tag is not a string.
         """
         return self._driver.run(self._invalidate_tag(tag))
@@ -124,7 +128,7 @@ class Cache(Logic[ThreadDriver]):
             prefix: The start of the keys, without the namespace. By default all keys match.
 
         Raises:
-            UnavailableError: The scan has failed. Nothing has been deleted.
+            UnavailableError: The scan has failed, or Redis did not confirm a deletion.
             TypeError: The prefix is not a string.
             ValueError: The prefix begins with ``{#``, which is reserved.
         """
@@ -133,7 +137,9 @@ class Cache(Logic[ThreadDriver]):
     def write_through(
         self, key: str, value: Any, writer: Writer, **options: Unpack[Options]
     ) -> None:
-        """Write a value to its source, and cache it if that succeeds. Works without Redis.
+        """Write a value to its source, and cache it if that succeeds.
+
+        If an older write of the key is queued, this one is also queued, so that it comes last.
 
         Args:
             key: The key, without the namespace.
@@ -142,6 +148,9 @@ class Cache(Logic[ThreadDriver]):
             **options: Fields of ``Policy`` for this call.
 
         Raises:
+            UnavailableError: The source has the value, but Redis has failed. The old value may
+                still be cached, as for ``invalidate``, or a queued write may overwrite the new one.
+            EvictableQueueError: The source has the value, but a queued write will overwrite it.
             SerializationError: The value cannot be serialized. Nothing has been changed.
             TypeError: An argument has the wrong type, or an option is unknown.
             ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
@@ -203,7 +212,7 @@ class Cache(Logic[ThreadDriver]):
         return self._driver.run(self._queue.size())
 
     def close(self) -> None:
-        """Wait for background refreshes, and stop the other background work."""
+        """Stop the background work, after a last attempt at the pending invalidations."""
         self._driver.run(self._close())
 
     def __enter__(self) -> Self:
@@ -213,11 +222,11 @@ class Cache(Logic[ThreadDriver]):
         self.close()
 
 
-class AsyncCache(Logic[TaskDriver]):
+class AsyncCache(Reading[TaskDriver], Writing[TaskDriver]):
     """``Cache`` for one asyncio event loop. Loaders and writers may return awaitables."""
 
     _new_driver = TaskDriver
-    _is_async = True
+    _package = redis.asyncio
 
     @overload
     async def get(

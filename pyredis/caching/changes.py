@@ -9,9 +9,10 @@ import threading
 from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial
+from typing import Any
 
 from pyredis.caching import scripts
-from pyredis.caching.backend import Backend, NotSentError
+from pyredis.caching.backend import Backend
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.steps import POLL, Driver, Scheduler, Steps, log
 from pyredis.caching.tier import LocalTier
@@ -44,31 +45,47 @@ class Changes:
 
     def delete(
         self, key: bytes, script: scripts.Script = scripts.DELETE, *arguments: object
-    ) -> Steps[bool]:
-        """Run a script that begins by deleting an entry. Return whether Redis confirmed it."""
-        is_confirmed = False
+    ) -> Steps[Any]:
+        """Return the reply of a script that begins by deleting an entry. See ``delete_all``."""
+        return (yield from self.delete_all([key], script, *arguments))[0]
+
+    def delete_all(
+        self, keys: list[bytes], script: scripts.Script = scripts.DELETE, *arguments: object
+    ) -> Steps[list[Any]]:
+        """Delete entries. Raises UnavailableError, and goes on trying in the background."""
+        unconfirmed = dict.fromkeys(keys)
         try:
-            yield from self._backend.retry_now(key)  # the program may end before the next probe
-            is_confirmed = yield from self._delete(key, script, *arguments)
+            # Without waiting for the next probe, since the program may end before it.
+            for key in {self._backend.node_of(key): key for key in keys}.values():
+                yield from self._backend.retry_now(key)
+            replies = yield from self._delete(keys, script, *arguments)
+            unconfirmed = {
+                key: reply
+                for key, reply in zip(keys, replies, strict=True)
+                if isinstance(reply, UnavailableError)
+            }
         finally:
-            if not is_confirmed:
+            for key in unconfirmed:
                 self.delete_later(key)
-            self._tier.discard([key])
-        return is_confirmed
+            self._tier.discard(keys)
+        for key, error in unconfirmed.items():
+            raise UnavailableError(
+                f"{key.decode(errors='replace')!r} may keep its old value. {error}"
+            ) from error
+        return replies
 
     def _delete(
-        self, key: bytes, script: scripts.Script = scripts.DELETE, *arguments: object
-    ) -> Steps[bool]:
-        mark = self.outdated.get(key)
-        try:
-            deleted_at = yield from self._backend.run(script, [key], *arguments)
-        except UnavailableError:
-            return False
-        self._forget(key, mark)
-        if deleted_at != scripts.FOREIGN and len(self._scheduler) < _MAX_PENDING:
-            for seconds in _CHECK_AFTER:
-                self._scheduler.later(seconds, partial(self._check, key, deleted_at))
-        return True
+        self, keys: list[bytes], script: scripts.Script = scripts.DELETE, *arguments: object
+    ) -> Steps[list[Any]]:
+        marks = [self.outdated.get(key) for key in keys]
+        replies = yield from self._backend.run_each(script, [([key], arguments) for key in keys])
+        for key, mark, reply in zip(keys, marks, replies, strict=True):
+            if not isinstance(reply, UnavailableError):
+                self._forget(key, mark)
+            if isinstance(reply, int) and len(self._scheduler) < _MAX_PENDING:  # the time
+                for seconds in _CHECK_AFTER:
+                    self._scheduler.later(seconds, partial(self._check, key, reply))
+        return replies
 
     def _forget(self, key: bytes, mark: _Pending | None) -> None:
         with self._lock:
@@ -85,24 +102,20 @@ class Changes:
                     self.outdated[key] = max(mark, deleted_at)
             self._repair_after(0)
 
-    def _catch_up(self, key: bytes) -> Steps[bool]:
+    def catch_up(self, key: bytes) -> Steps[bool]:
         """Make the deletion or the check that a key awaits. Return whether Redis confirmed it."""
         mark = self.outdated.get(key)
         if mark is None:
             return True
         if isinstance(mark, _FailedDeletion):
-            return (yield from self._delete(key))
+            (reply,) = yield from self._delete([key])
+            return not isinstance(reply, UnavailableError)
         try:
             yield from self._backend.run(scripts.DELETE_OLDER, [key], mark)
         except UnavailableError:
             return False
         self._forget(key, mark)
         return True
-
-    def before_read(self, key: bytes) -> Steps[None]:
-        """Delete an entry if it is outdated. Raises UnavailableError if that fails again."""
-        if key in self.outdated and not (yield from self._catch_up(key)):
-            raise NotSentError("Redis holds an outdated value.")
 
     # These three do not block, so a caller that is being cancelled can use them.
 
@@ -151,7 +164,7 @@ class Changes:
             tasks = [
                 (key, partial(self._release, owner=owner)) for owner, key in self._leases.items()
             ]
-            tasks += [(key, self._catch_up) for key in self.outdated]
+            tasks += [(key, self.catch_up) for key in self.outdated]
         failed_nodes = set()
         try:
             yield from self._backend.settle()

@@ -1,31 +1,23 @@
-"""The ``cached`` decorator, and the keys that it derives from arguments."""
+"""The ``cached`` decorator."""
 
-import copy
-import datetime
-import decimal
 import functools
-import hashlib
 import inspect
-import sys
 import types
-import uuid
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, ParamSpec, Protocol, TypeVar, Unpack, cast
 
+from pyredis.caching.arguments import Keys, class_name
 from pyredis.caching.cache import AsyncCache, Cache
-from pyredis.caching.logic import Loader
 from pyredis.caching.policy import Options, UntaggedOptions, override
-from pyredis.caching.values import state_of
+from pyredis.caching.steps import Interruption, Steps
 
 P = ParamSpec("P")
 R = TypeVar("R")
 R_co = TypeVar("R_co", covariant=True)
 
-_SCALARS = (type(None), bool, int, str, bytes, uuid.UUID)
-_ADDRESS_IN_REPR = " at 0x"  # shows that a time zone, or a part of it, has only the default repr
-_TIMES = (datetime.date, datetime.time, datetime.datetime, datetime.timedelta)
-_MAX_ARGUMENTS_LENGTH = 200
-_MAX_DIGITS = 4300  # Python refuses to convert a longer integer to text.
+
+class _ChangedArguments(BaseException):
+    """Interrupts a load, and unlike an error is neither shared nor replaced by a stale value."""
 
 
 class CachedFunction(Protocol[P, R_co]):
@@ -56,6 +48,7 @@ class CachedFunction(Protocol[P, R_co]):
             **kwargs: Its keyword arguments.
 
         Raises:
+            UnavailableError: Redis did not confirm, as for ``Cache.invalidate``.
             TypeError: The arguments do not fit the function, or cannot be part of a key.
         """
 
@@ -63,7 +56,7 @@ class CachedFunction(Protocol[P, R_co]):
         """Invalidate the results of all calls, by ``Cache.clear``.
 
         Raises:
-            UnavailableError: The scan of the server's keys has failed.
+            UnavailableError: The scan has failed, or Redis did not confirm a deletion.
         """
 
 
@@ -99,25 +92,22 @@ def cached(
     fixed_options = cast(Options, options)
     if tags is not None and not callable(tags):
         fixed_options["tags"] = tags
-    policy = override(cache.policy, fixed_options)  # reports a bad option before any call
-    # A background refresh outlives the call, after which the caller may change its arguments.
-    copies_arguments = key is None and bool(policy.early or policy.stale_while_revalidate)
+    override(cache.policy, fixed_options)  # reports a bad option before any call
 
     def decorate(function: Callable[P, R]) -> CachedFunction[P, R]:
         is_async = inspect.iscoroutinefunction(function)
         if is_async != isinstance(cache, AsyncCache):
             raise TypeError("Use an AsyncCache for a coroutine function, and a Cache otherwise.")
-        keys = _Keys(function, name, key)
+        keys = Keys(function, name, key)
 
         def call(*args: P.args, **kwargs: P.kwargs) -> object:
-            entry = keys.of_call(*args, **kwargs)
+            plain = functools.partial(function, *args, **kwargs)
+            identify = functools.partial(keys.identify, *args, **kwargs)
+            identity = identify()
             call_options = fixed_options.copy()
             if callable(tags):
                 call_options["tags"] = tags(*args, **kwargs)
-            if copies_arguments:
-                args, kwargs = copy.deepcopy((args, kwargs))
-            loader: Loader = functools.partial(function, *args, **kwargs)
-            return cache.get(entry, loader, **call_options)
+            return cache._driver.run(_call(cache, plain, identify, identity, call_options))
 
         async def call_async(*args: P.args, **kwargs: P.kwargs) -> object:
             return await cast("Awaitable[object]", call(*args, **kwargs))
@@ -128,41 +118,33 @@ def cached(
             invalidate=lambda *args, **kwargs: cache.invalidate(keys.of_call(*args, **kwargs)),
             clear=lambda: cache.clear(keys.prefix),
         )
-        return cast("CachedFunction[P, R]", _Method(wrapper) if _class_name(function) else wrapper)
+        return cast("CachedFunction[P, R]", _Method(wrapper) if class_name(function) else wrapper)
 
     return decorate
 
 
-class _Keys:
-    """The cache keys of one function. They have the form ``name(arguments)``."""
+def _call(
+    cache: Cache | AsyncCache,
+    plain: Callable[[], object],
+    identify: Callable[[], tuple[str, str]],
+    identity: tuple[str, str],
+    options: Options,
+) -> Steps[object]:
+    """Return the result of a call of the plain function, from the cache if it is there."""
+    key, variant = identity
 
-    def __init__(
-        self, function: Callable[..., object], name: str | None, key: Callable[..., object] | None
-    ) -> None:
-        name = name or _unique_name(function, "name")
-        if "(" in name:
-            raise ValueError("The name of a function must not contain a parenthesis.")
-        self.prefix = f"{name}("
-        self._identify = key
-        self._signature = inspect.signature(function)
-        self._class_name = _class_name(function)
-        first_parameter = next(iter(self._signature.parameters), "")
-        self._is_method = bool(self._class_name) and first_parameter in ("self", "cls")
+    def load() -> object:
+        # Another task may have changed an argument while this one waited for Redis.
+        if identify() != identity:
+            raise _ChangedArguments
+        return plain()
 
-    def of_call(self, /, *args: object, **kwargs: object) -> str:
-        """Return the key for these arguments. Raises TypeError if they cannot be part of one."""
-        if self._is_method and not (args and _belongs_to(args[0], self._class_name)):
-            # Another decorator has hidden the binding, so the arguments would be shifted.
-            raise TypeError(f"Pass the {self._class_name}, or the class, as the first argument.")
-        bound = self._signature.bind(*args, **kwargs)
-        bound.apply_defaults()
-        if self._identify is None:
-            text = ",".join(map(_canonical, bound.arguments.values()))
-        else:
-            text = _canonical(self._identify(*bound.args, **bound.kwargs))
-        if len(text) > _MAX_ARGUMENTS_LENGTH:
-            text = "#" + hashlib.sha256(text.encode()).hexdigest()
-        return f"{self.prefix}{text})"
+    try:
+        return (yield from cache._get(key, load, None, options, variant))
+    except Interruption as carrier:
+        if not isinstance(carrier.args[0], _ChangedArguments):
+            raise
+    return (yield plain)
 
 
 class _Method:
@@ -186,68 +168,3 @@ class _Method:
         for name in ("key", "invalidate"):
             bound.__dict__[name] = functools.partial(getattr(self._function, name), instance)
         return bound
-
-
-def _class_name(function: Callable[..., object]) -> str:
-    """Return the name of the class in whose body a function is defined, or else ""."""
-    *scopes, _ = str(getattr(function, "__qualname__", "")).split(".")
-    return scopes[-1] if scopes and scopes[-1] != "<locals>" else ""
-
-
-def _belongs_to(first: object, class_name: str) -> bool:
-    classes = first.__mro__ if isinstance(first, type) else first.__class__.__mro__
-    return any(each.__name__ == class_name for each in classes)
-
-
-def _unique_name(named: Callable[..., object], option: str) -> str:
-    """Return the name that a function or class has in every process. Raises TypeError."""
-    module = getattr(named, "__module__", "")
-    name = getattr(named, "__qualname__", "<unnamed>")
-    # Closures, lambdas and bound methods share a name although their results differ.
-    if "<" in name or inspect.ismethod(named):
-        raise TypeError(f"{name} has no unique name; pass {option}= to cached.")
-    if module in ("__main__", "__mp_main__"):
-        spec = getattr(sys.modules.get(module), "__spec__", None)  # set by python -m
-        if spec is None:
-            raise TypeError(
-                f"{name} is defined in a script, and has another name in a process that imports "
-                f"it; pass {option}= to cached."
-            )
-        module = spec.name
-    return f"{module}.{name}"
-
-
-def _canonical_number(exact: decimal.Decimal) -> str:
-    """Return one text for numbers that are equal, such as 15, 15.0 and ``Decimal("1.50E+1")``."""
-    if not exact.is_finite():
-        return str(exact)
-    if exact == exact.to_integral_value() and exact.adjusted() < _MAX_DIGITS:
-        return repr(int(exact))
-    if exact == decimal.Decimal.from_float(float(exact)):
-        return repr(float(exact))
-    precise = decimal.Context(decimal.MAX_PREC, Emin=decimal.MIN_EMIN, Emax=decimal.MAX_EMAX)
-    return repr(precise.normalize(exact))
-
-
-def _canonical(value: Any) -> str:
-    """Return a text that is the same in every process, and differs for different values."""
-    kind = type(value)  # a subclass may have state that its repr does not show
-    if kind in (float, decimal.Decimal):
-        return _canonical_number(decimal.Decimal.from_float(value) if kind is float else value)
-    if kind is datetime.datetime and value.utcoffset() is not None:
-        value = value.astimezone(datetime.UTC)  # equal to the same instant in any time zone
-    if kind in _SCALARS or (kind in _TIMES and _ADDRESS_IN_REPR not in repr(value)):
-        return repr(value)
-    if isinstance(value, type):
-        return _unique_name(value, "key")
-    if (state := state_of(value)) is not None:
-        return f"{_unique_name(kind, 'key')}({','.join(map(_canonical, state.values()))})"
-    # No braces are added: a cluster would take them for a hash tag.
-    if kind in (list, tuple):
-        return f"{kind.__name__}({','.join(map(_canonical, value))})"
-    if kind in (set, frozenset):
-        return f"set({','.join(sorted(map(_canonical, value)))})"
-    if kind is dict:
-        items = sorted(f"{_canonical(name)}={_canonical(item)}" for name, item in value.items())
-        return f"dict({','.join(items)})"
-    raise TypeError(f"A {kind.__name__} cannot be part of a cache key; pass key= to cached.")

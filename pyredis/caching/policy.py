@@ -72,15 +72,17 @@ class Policy:
     A time may also be given as a ``timedelta``, and is kept in seconds.
 
     Attributes:
-        ttl: How many seconds a value is fresh, or a function of the value that says so.
+        ttl: How many seconds a value is fresh, or a function of the value that says so. A read
+            with its own number accepts no loaded value that is older.
         condition: A function of a value that says whether to cache it.
         tags: Names by which ``invalidate_tag`` finds the value. Each costs a command at every read.
+            A read accepts no value that lacks one of its tags.
         negative_ttl: How many seconds ``None`` is fresh, but at most ``ttl``. With 0, ``None`` is
             not cached.
         jitter: Each TTL is shortened by a random fraction up to this one, from 0 to 1.
-        early: How eagerly a fresh value is recomputed in the background. 0 is never; 1 is usual.
-        stale_while_revalidate: For how many seconds after its TTL a value is served while it is
-            reloaded in the background.
+        early: How eagerly one caller reloads a value that is still fresh. 0 is never; 1 is usual.
+        stale_while_revalidate: For how many seconds after its TTL a value is served to the
+            other callers while one reloads it.
         stale_if_error: For how many seconds after its TTL a value is served if no new one can be
             loaded.
         stale_on: The exceptions that ``stale_if_error`` applies to.
@@ -153,7 +155,7 @@ class Policy:
         The distribution is exponential, as in Vattani, Chierichetti and Lowenstein, "Optimal
         Probabilistic Cache Stampede Prevention" (VLDB 2015).
         """
-        return self.early * random.expovariate(1)
+        return self.early and self.early * random.expovariate(1)
 
 
 def override(policy: Policy, options: Mapping[str, Any]) -> Policy:

@@ -5,6 +5,8 @@ milliseconds on the server's clock; the clients' clocks need not agree.
 
     value, fresh_until   the serialized value, and the end of its TTL
     tags                 JSON: the version that each of its tags had before it was loaded
+    variant              of a cached function: a hash of the exact arguments, then ``fresh_until``
+    stored_at            when the value was stored
     cost                 how long the value took to load; -1 if it was written
     cache_created        when the entry was, in microseconds; every entry has this field
     owner, lease_until   the one caller that may load now
@@ -20,10 +22,13 @@ takes over an expired lease keeps the generation, so whichever loader ends first
 A key without ``cache_created`` is *foreign*: the application, or another library, uses the same
 name. No script reads or changes such a key.
 
-redis-py repeats a command whose reply was lost, so each script must be safe to run twice.
+redis-py repeats a command whose reply was lost, so each script must be safe to run twice. The first
+copy can even arrive last. So a new generation or version includes the time, and a late copy cannot
+bring back one that an invalidation has removed.
 """
 
 import hashlib
+from typing import NamedTuple
 
 _CLOCK = """
 local key, time = KEYS[1], redis.call('TIME')
@@ -42,14 +47,15 @@ class Script:
 FOREIGN = b"foreign"
 """The reply of a script for an entry, if the key is foreign."""
 
-_IS_FOREIGN = """
-local function is_foreign(name)
-    return redis.pcall('HEXISTS', name, 'cache_created') ~= 1 and redis.call('EXISTS', name) == 1
+_OWN = """
+if redis.pcall('HEXISTS', key, 'cache_created') ~= 1 and redis.call('EXISTS', key) == 1 then
+    return 'foreign'
 end
 """
-_OWN = _IS_FOREIGN + "if is_foreign(key) then return 'foreign' end\n"
 
 _LEASES = """
+local function unique(name) return string.format('%s%.0f', name, now_us) end
+
 local function keep_for(ms)
     redis.call('HSETNX', key, 'cache_created', now_us)
     if redis.call('PTTL', key) < ms then redis.call('PEXPIRE', key, ms) end
@@ -62,20 +68,48 @@ local function take_lease(owner, generation, lease)
 end
 """
 
+# The reader's demands are the arguments from the second on; see ``request.Demands``.
+_ENTRY = """
+local function has_tags(recorded)
+    local is_valid, versions = pcall(cjson.decode, recorded or '{}')
+    for at = 4, #ARGV do
+        if not (is_valid and type(versions) == 'table' and versions[ARGV[at]]) then return false end
+    end
+    return true
+end
+
+-- Returns the value, its remaining TTL, its tags and its cost, if it meets the reader's demands.
+local function read(name)
+    local created, value, fresh_until, tags, cost, variant, stored_at = unpack(redis.pcall('HMGET',
+        name, 'cache_created', 'value', 'fresh_until', 'tags', 'cost', 'variant', 'stored_at'))
+    if not (created and value) or tags and string.find(tags, '\\n') then return nil, 0 end
+    if ARGV[4] and not has_tags(tags) then return nil, 0 end
+    if ARGV[2] and cost ~= '-1' then  -- a written value is meant for all readers of its key
+        if ARGV[2] ~= '' and ARGV[2] .. fresh_until ~= variant then return nil, 0 end
+        if ARGV[3] ~= '0' then
+            fresh_until = math.min(fresh_until, (stored_at or math.floor(created / 1000)) + ARGV[3])
+        end
+    end
+    return value, fresh_until - now, tags, cost
+end
+"""
+
 READ = Script(
+    _ENTRY,
+    """
+local caller, awaited, lease, head_start, while_revalidate, if_error = string.match(
+    ARGV[1], '(%S*) (%S*) (%S*) (%S*) (%S*) (%S*)')
+local value, left, tags, cost = read(key)
+local function reply(verdict, name)
+    return table.concat({verdict, left, name or '', tags or ''}, ' ') .. '\\n' .. (value or '')
+end
+if left > 0 and left > cost * head_start then return reply('hit') end
+""",
     _OWN,
     _LEASES,
     """
-local caller, awaited, lease, head_start = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
-local while_revalidate, if_error = tonumber(ARGV[5]), tonumber(ARGV[6])
-local value, fresh_until, tags, cost, owner, lease_until, generation, ended, retry_at = unpack(
-    redis.call('HMGET', key, 'value', 'fresh_until', 'tags', 'cost', 'owner', 'lease_until',
-        'generation', 'ended', 'retry_at'))
-
-local left = value and fresh_until - now or 0
-local function reply(verdict, name) return {verdict, value, left, tags, name or ''} end
-if left > 0 and left > cost * head_start then return reply('hit') end
-
+local owner, lease_until, generation, ended, retry_at = unpack(
+    redis.call('HMGET', key, 'owner', 'lease_until', 'generation', 'ended', 'retry_at'))
 local usable = value and left + while_revalidate > 0
 local fallback = value and left + if_error > 0
 local failed = retry_at and now < tonumber(retry_at)
@@ -83,30 +117,48 @@ local taken = owner and owner ~= caller and now < tonumber(lease_until)
 if usable and (taken or failed) or fallback and failed then
     return reply(left > 0 and 'hit' or 'stale')
 end
+if not value then left = 0 - if_error end  -- so the caller has no fallback
 if ended == awaited then return reply('pass') end
 if taken then return reply('wait', owner) end
 
-generation = generation or caller
-take_lease(caller, generation, lease)
+generation = generation or unique(caller)
+take_lease(caller, generation, tonumber(lease))
 return reply(usable and 'refresh' or 'load', generation)
 """,
 )
-"""Decide what a caller does. Returns the verdict, the value, its remaining TTL, its tags, and the
-owner to wait for or the generation to load."""
+"""Decide what a caller does. The reply is one string, which a client parses fastest. Its first line
+has the verdict, the remaining TTL, the owner to wait for or the generation to load, and the tags.
+The value follows."""
+
+
+class Entry(NamedTuple):
+    """A reply of ``READ``."""
+
+    verdict: bytes
+    left_ms: int
+    name: bytes
+    tags: bytes
+    data: bytes
+
+
+def parse_read(reply: bytes) -> Entry:
+    line, _, data = reply.partition(b"\n")
+    verdict, left_ms, name, tags = line.split(b" ", 3)
+    return Entry(verdict, int(left_ms), name, tags, data)
+
 
 PEEK = Script(
-    _IS_FOREIGN,
+    _ENTRY,
     """
 local found = {}
 for at, each in ipairs(KEYS) do
-    local value, fresh_until, tags = unpack(is_foreign(each) and {false, false, false}
-        or redis.call('HMGET', each, 'value', 'fresh_until', 'tags'))
-    found[at] = {value and tonumber(fresh_until) > now and value, tags}
+    local value, left, tags = read(each)
+    found[at] = left > 0 and (tags or '') .. '\\n' .. value
 end
 return found
 """,
 )
-"""Return the fresh value or nil, and the tags, of each key."""
+"""Return the tags and, from the second line on, the value of each key; nil if it is not fresh."""
 
 RENEW = Script(
     _OWN,
@@ -123,15 +175,18 @@ keep_for(10 * lease)
 STORE = Script(
     _OWN,
     """
-local role, generation, value, tags, cost, fresh, keep = unpack(ARGV)
+local role, generation, value, tags, variant, cost, fresh, keep = unpack(ARGV)
 if role == 'writer' and redis.call('HGET', key, 'written') == generation then return 1 end
 if redis.call('HGET', key, 'generation') ~= generation then
     -- The order in which overlapping writes reached the source is unknown, so neither is cached.
     if role == 'writer' then redis.call('DEL', key) end
     return 0
 end
-redis.call('HSET', key, 'value', value, 'cost', cost, 'fresh_until', now + fresh)
-redis.call('HDEL', key, 'tags', 'owner', 'lease_until', 'generation', 'ended', 'retry_at')
+redis.call('HSET', key, 'value', value, 'cost', cost, 'fresh_until', now + fresh, 'stored_at', now)
+redis.call('HDEL', key, 'tags', 'variant', 'owner', 'lease_until', 'generation', 'ended',
+    'retry_at')
+-- With the end of the TTL, so that it does not vouch for a value that another program puts here.
+if variant ~= '' then redis.call('HSET', key, 'variant', variant .. now + fresh) end
 if tags ~= '' then redis.call('HSET', key, 'tags', tags) end
 if role == 'writer' then redis.call('HSET', key, 'written', generation) end
 redis.call('PEXPIRE', key, keep)
@@ -158,7 +213,7 @@ BEGIN_WRITE = Script(
     """
 redis.call('DEL', key)
 redis.call('HSET', key, 'writer', ARGV[1])
-take_lease(ARGV[1], ARGV[1], tonumber(ARGV[2]))
+take_lease(ARGV[1], unique(ARGV[1]), tonumber(ARGV[2]))
 return now_us
 """,
 )
@@ -188,7 +243,7 @@ TAG_VERSION = Script(
     """
 local proposal, lifetime = ARGV[1], tonumber(ARGV[2])
 if redis.call('PTTL', key) < lifetime / 2 then  -- so most reads write nothing
-    redis.call('HSETNX', key, 'version', proposal)
+    redis.call('HSETNX', key, 'version', unique(proposal))
     keep_for(lifetime)
 end
 return redis.call('HGET', key, 'version')
@@ -201,10 +256,10 @@ PROBE = Script("return 1")
 DELETE_LOADED = Script(
     _OWN,
     """
-local cost, generation, owner, writer = unpack(redis.call(
-    'HMGET', key, 'cost', 'generation', 'owner', 'writer'))
+local cost, generation, owner, writer, written = unpack(redis.call(
+    'HMGET', key, 'cost', 'generation', 'owner', 'writer', 'written'))
 if owner and owner == writer then return end  -- a write has begun, and no loader has run since
-if cost ~= '-1' or generation then redis.call('DEL', key) end
+if cost ~= '-1' or generation or not written then redis.call('DEL', key) end
 """,
 )
-"""Remove what loaders read before a queued write reached the source. A written value stays."""
+"""Remove what was loaded or set before a queued write reached the source. A written value stays."""

@@ -15,6 +15,7 @@ from typing import Any
 from redis import exceptions
 
 from pyredis.caching.backend import Backend
+from pyredis.caching.request import Demands
 from pyredis.caching.steps import Driver, Steps, log
 
 _HEARTBEAT = 1.0
@@ -31,6 +32,7 @@ class Slot:
     reserved_at: float
     expires_at: float = 0
     data: bytes | None = None
+    demands: Demands = ()  # those that the data is known to meet
 
 
 class LocalTier:
@@ -55,10 +57,10 @@ class LocalTier:
         if self._subscribed:
             yield self._driver.let_others_run
 
-    def get(self, key: bytes) -> bytes | None:
+    def get(self, key: bytes, demands: Demands) -> bytes | None:
         with self._lock:
             slot = self._slots.get(key)
-            if slot is None or time.monotonic() >= slot.expires_at:
+            if slot is None or slot.demands != demands or time.monotonic() >= slot.expires_at:
                 return None
             self._slots.move_to_end(key)
             return slot.data
@@ -78,7 +80,7 @@ class LocalTier:
                         self._slots.popitem(last=False)
         return slot
 
-    def fill(self, slot: Slot, data: bytes, fresh_for: float) -> None:
+    def fill(self, slot: Slot, data: bytes, fresh_for: float, demands: Demands) -> None:
         """Fill a reserved slot, and subscribe to invalidations from all primaries if needed."""
         if not self._size:
             return
@@ -86,6 +88,7 @@ class LocalTier:
         nodes = self._backend.primaries()
         with self._lock:
             slot.data = data
+            slot.demands = demands
             slot.expires_at = slot.reserved_at + min(fresh_for, self._ttl)
             for node in nodes:
                 if not self._closed and time.monotonic() >= self._start_at.get(node, 0):

@@ -8,13 +8,16 @@ evicts it. Writes are numbered from 1.
     token:N, token        its fencing token, and the greatest so far
     latest:KEY            the number of the last write of a key, while one is queued
     worker, lease_until   the one worker that may apply writes now, which keeps them in order
+    sender:ID             the serial number and the time of a sender's last write
+    cursor                how far the search for idle senders has come
 
-A client that repeats ENQUEUE queues its write twice, which an idempotent writer tolerates. WAIT
-follows it, since a failover would lose a write that only the primary has.
+A *sender* queues one write at a time, and numbers them. So a copy of ENQUEUE that the client has
+repeated, or that the network has delayed, cannot queue an old value after a newer one. WAIT follows
+it, since a failover would lose a write that only the primary has.
 """
 
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -36,12 +39,28 @@ end
 local _, online = string.gsub(info, 'state=online', '')
 if math.min(online, ARGV[1]) ~= tonumber(ARGV[2]) then return online end
 
+local sender, serial = 'sender:' .. ARGV[3], tonumber(ARGV[4])
+local known = redis.call('HGET', key, sender)
+local previous = known and tonumber(string.match(known, '%d+')) or 0
+-- A repeated command writes this too, so that its WAIT has something to wait for.
+redis.call('HSET', key, sender, string.format('%.0f %.0f', math.max(serial, previous), now))
+if serial <= previous then return online end
+if not known then  -- each new sender removes some that have been idle for a day
+    local cursor, found = unpack(redis.call(
+        'HSCAN', key, redis.call('HGET', key, 'cursor') or 0, 'MATCH', 'sender:*', 'COUNT', 100))
+    redis.call('HSET', key, 'cursor', cursor)
+    for at = 1, #found, 2 do
+        local idle = now - string.match(found[at + 1], '%d+$')
+        if idle > 86400000 then redis.call('HDEL', key, found[at]) end
+    end
+end
+
 local number = redis.call('HINCRBY', key, 'last', 1)
 -- Taken from the clock, so that tokens go on growing after the queue or its end was lost.
 local token = math.max(now_us, (redis.call('HGET', key, 'token') or 0) + 1)
-redis.call('HSET', key, 'key:' .. number, ARGV[3], 'latest:' .. ARGV[3], number,
+redis.call('HSET', key, 'key:' .. number, ARGV[5], 'latest:' .. ARGV[5], number,
     'token:' .. number, token, 'token', token)
-if ARGV[4] then redis.call('HSET', key, 'value:' .. number, ARGV[4]) end
+if ARGV[6] then redis.call('HSET', key, 'value:' .. number, ARGV[6]) end
 return online
 """)
 """Return why the server must not be given a write, or else the number of its replicas. The write is
@@ -51,7 +70,7 @@ LATEST = Script("""
 local found = {}
 for at, name in ipairs(ARGV) do
     local number = redis.call('HGET', key, 'latest:' .. name)
-    found[at] = number and {redis.call('HGET', key, 'value:' .. number)} or {}
+    if number then table.insert(found, {at, redis.call('HGET', key, 'value:' .. number)}) end
 end
 return found
 """)
@@ -102,6 +121,8 @@ local last, done = unpack(redis.call('HMGET', key, 'last', 'done'))
 return (last or 0) - (done or 0)
 """)
 
+EXISTS = Script("return redis.call('EXISTS', key)")
+
 
 class WriteQueue:
     """The queue of one namespace. Its methods raise UnavailableError."""
@@ -111,6 +132,7 @@ class WriteQueue:
         self._renewals = renewals
         self._key = key
         self._replicas = 0  # that the server is expected to have
+        self._idle_senders: list[tuple[str, int]] = []  # the ID and the last serial number
 
     def _run(self, script: Script, *arguments: object) -> Steps[Any]:
         return self._backend.run(script, [self._key], *arguments, is_vital=True)
@@ -120,7 +142,17 @@ class WriteQueue:
 
         So many replicas must confirm it, or all that the server has if these are fewer.
         """
-        write = [key.encode()] if data is None else [key.encode(), data]
+        try:
+            sender, serial = self._idle_senders.pop()
+        except IndexError:
+            sender, serial = uuid.uuid4().hex, 0
+        write = [sender, serial + 1, key.encode(), *([] if data is None else [data])]
+        try:
+            yield from self._enqueue(write, replicas)
+        finally:
+            self._idle_senders.append((sender, serial + 1))
+
+    def _enqueue(self, write: Sequence[object], replicas: int) -> Steps[None]:
         # A cluster's pipeline follows no redirection, so a plain command finds the node first.
         online = 0 if self._backend.is_cluster else self._replicas
         while True:
@@ -142,10 +174,13 @@ class WriteQueue:
         if confirmed < needed:
             raise UnavailableError(f"{confirmed} of {needed} replicas have confirmed the write.")
 
-    def latest(self, *keys: bytes) -> Steps[dict[bytes, bytes | None]]:
+    def latest(self, keys: Sequence[str]) -> Steps[dict[str, bytes | None]]:
         """Return the data of the last queued write of each key with one; None for a deletion."""
-        writes = yield from self._backend.run(LATEST, [self._key], *keys)
-        return {key: write[0] for key, write in zip(keys, writes, strict=True) if write}
+        writes = yield from self._backend.run(LATEST, [self._key], *map(str.encode, keys))
+        return {keys[at - 1]: data for at, data in writes}
+
+    def has_been_used(self) -> Steps[bool]:
+        return bool((yield from self._backend.run(EXISTS, [self._key])))
 
     def size(self) -> Steps[int]:
         return self._run(SIZE)

@@ -8,7 +8,8 @@ from functools import partial
 
 import pytest
 
-from pyredis.caching import AsyncCache, Cache, backend, logic, policy, steps, tier
+from pyredis.caching import AsyncCache, Cache, backend, logic, policy, reading, steps, tier
+from pyredis.caching import request as requests
 from tests.caching.doubles import NOW_MS, Clock, ManualDriver
 
 
@@ -32,7 +33,7 @@ def end_background_jobs(monkeypatch):
 def clock(monkeypatch):
     """The monotonic clock of the library, which moves only when the test changes ``now``."""
     clock = Clock()
-    for module in (backend, logic, policy, steps, tier):
+    for module in (backend, logic, policy, reading, requests, steps, tier):
         monkeypatch.setattr(module, "time", clock)
     return clock
 

@@ -2,6 +2,7 @@
 
 import itertools
 
+from pyredis.caching import UnavailableError
 from pyredis.local import wait_until
 
 
@@ -42,3 +43,12 @@ def after_script(client, script, action):
         return reply
 
     client.execute_command = intercept
+
+
+def is_refused(change, *arguments):
+    """Return whether a change raises UnavailableError."""
+    try:
+        change(*arguments)
+    except UnavailableError:
+        return True
+    return False

@@ -7,7 +7,6 @@ import os
 import pickle
 import re
 import signal
-import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
 from functools import partial
@@ -24,7 +23,13 @@ from pyredis.caching import (
     UnavailableError,
     cached,
 )
-from tests.caching.helpers import assert_second_tier_follows, broken, counter, eventually
+from tests.caching.helpers import (
+    assert_second_tier_follows,
+    broken,
+    counter,
+    eventually,
+    is_refused,
+)
 from tests.support import ROOT
 
 
@@ -51,24 +56,32 @@ def test_jitter_spreads_ttls(server):
     assert 4900 < min(ttls) < max(ttls) - 500 <= 9500
 
 
-@pytest.mark.parametrize("redis_is_up", [True, False])
-def test_concurrent_callers_share_one_load(server, new_cache, redis_is_up):
+def test_concurrent_callers_share_one_load(server, new_cache):
     cache, load = new_cache(server), counter()
-    if not redis_is_up:
-        server.kill()
 
     def slow():
-        if redis_is_up:
-            with pytest.raises(OverloadError, match="No value"):
-                new_cache(server).get("k", broken, wait=0)
-        else:
-            eventually(lambda: cache.stats["bypassed"] == 4)
-            with pytest.raises(OverloadError, match="No value"):
-                Context().run(cache.get, "k", broken, wait=0.05)  # as another caller
+        with pytest.raises(OverloadError, match="No value"):
+            new_cache(server).get("k", broken, wait=0)
         return load()
 
     with ThreadPoolExecutor(4) as pool:
         assert list(pool.map(lambda _: cache.get("k", slow), range(4))) == [1] * 4
+
+
+def test_callers_without_redis_share_only_a_load_that_began_after_their_calls(server, new_cache):
+    cache, loads = new_cache(server), []
+    server.kill()
+
+    def slow():
+        loads.append(None)
+        eventually(lambda: cache.stats["bypassed"] >= 4)
+        return len(loads)
+
+    with ThreadPoolExecutor(4) as pool:
+        first = pool.submit(cache.get, "k", slow)
+        eventually(lambda: loads)
+        later = list(pool.map(lambda _: cache.get("k", slow), range(3)))
+    assert (first.result(), later) == (1, [2, 2, 2])
 
 
 def test_expired_lease_is_taken_over_and_the_first_result_stays(server, new_cache):
@@ -114,13 +127,16 @@ def test_overlapping_and_failed_writes_are_not_cached(server, new_cache):
 @pytest.mark.parametrize(
     ("options", "age"), [({"stale_while_revalidate": 50}, 101), ({"early": 1e9}, 80)]
 )
-def test_one_refresh_runs_in_the_background(server, new_cache, options, age):
-    cache, finish = new_cache(server, **options), threading.Event()
+def test_one_caller_refreshes_while_the_others_get_the_old_value(server, new_cache, options, age):
+    cache = new_cache(server, **options)
     cache.get("k", lambda: "old")
     server.time.advance(seconds=age)
-    assert [cache.get("k", lambda: finish.wait(15) and "new") for _ in range(3)] == ["old"] * 3
-    finish.set()
-    cache.close()
+
+    def refresh():
+        assert [Context().run(cache.get, "k", broken) for _ in range(3)] == ["old"] * 3
+        return "new"
+
+    assert cache.get("k", refresh) == "new"
     assert (cache.get("k", broken, early=0), cache.stats["loads"]) == ("new", 2)
 
 
@@ -162,7 +178,7 @@ def test_invalidation_during_an_outage_is_applied_afterwards(server, new_cache):
     cache.set("k", "old")
     with server.faults.refuse_connections():
         server.faults.drop_connections()
-        assert not cache.invalidate("k")
+        assert is_refused(cache.invalidate, "k")
         assert cache.get("k", lambda: "new") == "new"
         with pytest.raises(UnavailableError, match="Redis is unavailable"):
             cache.write_behind("other", 1)
@@ -189,7 +205,7 @@ def test_close_applies_a_pending_invalidation(server, new_cache):
     cache = new_cache(server, retry_after=1000)
     cache.set("k", "old")
     server.faults.fail_next("LOADING Redis is loading the dataset in memory", command="EVALSHA")
-    assert not cache.invalidate("k")
+    assert is_refused(cache.invalidate, "k")
     cache.close()
     assert server.client().dbsize() == 0
 
@@ -199,13 +215,13 @@ def test_second_tier_with_overlapping_reads(server):
         eventually(lambda: cache.get("other", lambda: 1) and cache.stats["local_hits"])
         tier = cache._tier
         first, _second = tier.reserve(b"k"), tier.reserve(b"k")
-        tier.fill(first, b"1", 100)
-        assert tier.get(b"k") == b"1"
+        tier.fill(first, b"1", 100, ())
+        assert tier.get(b"k", ()) == b"1"
         overtaken = tier.reserve(b"k")
         tier.discard([b"k"])
         tier.reserve(b"k")
-        tier.fill(overtaken, b"1", 100)
-        assert tier.get(b"k") is None
+        tier.fill(overtaken, b"1", 100, ())
+        assert tier.get(b"k", ()) is None
 
 
 def test_repeated_read_keeps_its_own_lease(server):

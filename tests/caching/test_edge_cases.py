@@ -1,14 +1,18 @@
 """``pyredis.caching`` with repeated commands, migrating slots, TLS and unusual callers."""
 
-import threading
-
 import pytest
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
-from pyredis.caching import Cache, cached, changes, scripts, write_queue
+from pyredis.caching import Cache, changes, scripts, write_queue
 from pyredis.testing import Server
-from tests.caching.helpers import after_script, assert_second_tier_follows, broken, eventually
+from tests.caching.helpers import (
+    after_script,
+    assert_second_tier_follows,
+    broken,
+    eventually,
+    is_refused,
+)
 
 
 def test_queued_write_stays_cached_if_its_command_is_repeated(pyredis_server):
@@ -43,19 +47,6 @@ def test_slow_writer_removes_what_a_loader_stored_meanwhile(pyredis_server):
     assert cache.get("k", lambda: "new") == "new"
 
 
-def test_background_refresh_uses_the_arguments_of_its_key(pyredis_server):
-    cache, changed = Cache(pyredis_server.client(), stale_while_revalidate=1000), threading.Event()
-    total = cached(cache, name="total")(lambda numbers: changed.wait(15) and sum(numbers))
-    cache.set(total.key([1]), 1)
-    pyredis_server.time.advance(seconds=301)
-    numbers = [1]
-    assert total(numbers) == 1
-    numbers.append(2)
-    changed.set()
-    cache.close()
-    assert total([1]) == 1
-
-
 def test_stop_iteration_from_a_loader_reaches_the_caller(pyredis_server):
     with pytest.raises(StopIteration):
         Cache(pyredis_server.client()).get("k", iter([]).__next__)
@@ -69,7 +60,7 @@ def test_deferred_invalidations_are_limited(pyredis_server, monkeypatch, caplog)
             cache.set(key, "old")
         pyredis_server.faults.fail_next("LOADING Redis is loading", command="EVALSHA")
         monkeypatch.setattr(cache._backend, "retry_now", lambda key: ())  # so the outage lasts
-        assert not any(cache.invalidate(key) for key in "abacd")
+        assert all(is_refused(cache.invalidate, key) for key in "abacd")
     assert sorted(client.keys()) == [b"cache:a", b"cache:b"]
     assert caplog.text.count("The oldest") == 1
 

@@ -57,12 +57,14 @@ def application(deployment, request):
 )
 def test_a_change_is_seen(application, change):
     application.database["row"] = 2
-    change(application.cache)
+    with contextlib.suppress(UnavailableError):  # it is then repeated in the background
+        change(application.cache)
     application.assert_is_read(2)
 
 
 def test_a_write_through_is_seen(application):
-    application.cache.write_through("row", 2, application.database.__setitem__)
+    with contextlib.suppress(UnavailableError):
+        application.cache.write_through("row", 2, application.database.__setitem__)
     application.assert_is_read(2)
 
 

@@ -2,22 +2,18 @@
 
 import asyncio
 import contextlib
-import contextvars
-from concurrent.futures import Future
-from contextvars import Context
 
 import pytest
 
 from pyredis.caching import (
     AsyncCache,
-    Cache,
     OverloadError,
     SerializationError,
     UnavailableError,
     logic,
     scripts,
 )
-from tests.caching.helpers import after_script, broken, counter
+from tests.caching.helpers import after_script, broken, counter, is_refused
 
 FAILURE = "ERR injected failure"
 
@@ -56,27 +52,27 @@ def test_each_call_stores_with_its_own_options(server, new_cache, stored, clock)
 
 
 def test_statistics_name_each_outcome(server, manual, caplog):
-    cache, driver = manual(max_misses=2, stale_if_error=9)
+    cache, _ = manual(max_misses=2, stale_if_error=9)
     cache.get("k", counter())
     server.time.advance(milliseconds=99_999)
     cache.get("k", broken)
     assert cache.stats == {"misses": 1, "loads": 1, "hits": 1}
     server.time.advance(milliseconds=1)
     assert cache.get("k", broken, stale_while_revalidate=1) == 1
-    driver.join()
+    assert cache.get("k", broken) == 1
     server.time.advance(seconds=1)
     assert cache.get("k", broken) == 1
     cache.stats.clear()  # a copy
     assert cache.stats == {
-        "misses": 2,
+        "misses": 3,
         "hits": 1,
         "stale_hits": 1,
         "loads": 2,
         "rejected": 1,
-        "fallbacks": 1,
+        "fallbacks": 2,
     }
     assert caplog.messages == [
-        "Cannot refresh 'cache:k': OSError('the database is down')",
+        "Serving a stale value for 'cache:k': OSError('the database is down')",
         "Serving a stale value for 'cache:k': "
         "OverloadError('The limit of 2 misses a second is reached.')",
     ]
@@ -115,16 +111,16 @@ def test_waiting_caller_polls_with_backoff_until_its_time_is_up(manual, clock):
     assert waiter.stats == {"misses": 1, "rejected": 1}
 
 
-def test_failed_loader_does_not_release_the_lease_of_its_successor(server, manual):
-    cache, driver = manual(wait=0, stale_while_revalidate=20, retry_after=0)
-    cache.set("k", "old")
-    server.time.advance(seconds=100)
-    cache.get("k", broken)
-    server.time.advance(seconds=10)
-    cache.get("k", broken)
-    driver.run(driver.background.pop(0))
-    cache.get("k", broken)
-    assert len(driver.background) == 1
+def test_failed_loader_does_not_release_the_lease_of_its_successor(server, manual, stored):
+    cache, _ = manual()
+
+    def overtaken():
+        stored.hset("cache:k", "owner", "successor")
+        broken()
+
+    with pytest.raises(OSError, match="database"):
+        cache.get("k", overtaken)
+    assert stored.hget("cache:k", "owner") == "successor"
 
 
 @pytest.mark.parametrize("where", ["read", "loader", "refresh"])
@@ -135,10 +131,8 @@ def test_interruption_releases_the_lease_at_once(server, manual, where):
     server.time.advance(seconds=100)
     if where == "read":
         after_script(client, scripts.READ, interrupt)
-    if where == "refresh":
-        assert cache.get("k", interrupt, stale_while_revalidate=9) == "old"
     with pytest.raises(KeyboardInterrupt):
-        driver.join() if where == "refresh" else cache.get("k", interrupt)
+        cache.get("k", interrupt, stale_while_revalidate=9 if where == "refresh" else 0)
     driver.advance()
     assert cache.get("k", lambda: "new") == "new"
 
@@ -154,10 +148,10 @@ def test_value_that_cannot_be_stored_is_returned_and_its_lease_released(server, 
 def test_only_a_hit_enters_the_second_tier_and_only_for_its_ttl(server, manual):
     (cache, _), filled = manual(stale_while_revalidate=9), []
     cache._tier.fill = lambda slot, *arguments: filled.append(arguments)
-    for seconds in (0, 98.5, 1.5, 0):  # load, hit, refresh, stale
+    for seconds in (0, 98.5, 1.5):  # load, hit, refresh
         server.time.advance(seconds=seconds)
         cache.get("k", counter())
-    assert filled == [(b"1", 1.5)]
+    assert filled == [(b"1", 1.5, ())]
 
 
 def test_own_changes_leave_the_second_tier_at_once(manual):
@@ -168,23 +162,6 @@ def test_own_changes_leave_the_second_tier_at_once(manual):
     cache.write_behind("c", 1)  # before and after the write
     cache.drain(lambda *_: None)
     assert discarded == [b"cache:a"] * 2 + [b"cache:b"] + [b"cache:c"] * 3
-
-
-def test_callers_without_redis_share_a_load_only_until_the_key_changes(server, manual):
-    cache, _ = manual(wait=0)
-    server.kill()
-
-    def outer():
-        with pytest.raises(OverloadError):
-            Context().run(cache.get, "k", broken)  # as another caller
-        cache.invalidate("k")
-        assert Context().run(cache.get, "k", lambda: "new") == "new"
-        cache._local_loads[b"cache:k"] = Future()  # a third caller is still loading
-        return "old"
-
-    assert cache.get("other", counter()) == 1
-    assert cache.get("k", outer) == "old"
-    assert list(cache._local_loads) == [b"cache:k"]
 
 
 def test_waiting_caller_shares_a_failure_without_redis(server):
@@ -208,10 +185,10 @@ def test_old_value_is_gone_while_the_writer_runs(manual, stored):
     assert seen == [None]
 
 
-def test_write_through_works_without_redis(server, new_cache):
+def test_write_through_changes_the_source_without_redis(server, new_cache):
     cache, rows = new_cache(server), {}
     server.kill()
-    cache.write_through("k", 1, rows.__setitem__)
+    assert is_refused(cache.write_through, "k", 1, rows.__setitem__)
     assert rows == {"k": 1}
     with pytest.raises(UnavailableError):
         cache.drain(broken)
@@ -221,7 +198,7 @@ def test_outdated_value_is_not_read_although_redis_answers(server, manual):
     cache, _ = manual()
     cache.set("k", "old")
     server.faults.fail_next(FAILURE, times=2)
-    assert not cache.invalidate("k")
+    assert is_refused(cache.invalidate, "k")
     assert cache.get("k", lambda: "bypassed") == "bypassed"
     assert cache.get("k", lambda: "new") == cache.get("k", broken) == "new"
 
@@ -230,12 +207,12 @@ def test_change_that_fails_during_a_deletion_is_not_forgotten(server, manual):
     client = server.client()
     cache, _ = manual(client)
     server.faults.fail_next(FAILURE)
-    cache.invalidate("k")
+    assert is_refused(cache.invalidate, "k")
 
     def meanwhile(_):
         manual()[0].set("k", "old")
         server.faults.fail_next(FAILURE)
-        cache.invalidate("k")
+        assert is_refused(cache.invalidate, "k")
 
     after_script(client, scripts.DELETE, meanwhile)
     cache.invalidate("k")
@@ -247,7 +224,7 @@ def test_one_task_retries_deletions_and_spares_a_failing_node(server, manual, st
     for _ in range(2):  # the task is started again by the next outage
         assert all(cache.set(key, "old") for key in "ab")
         server.faults.fail_next(FAILURE, times=3)
-        assert not any(cache.invalidate(key) for key in "ab")
+        assert all(is_refused(cache.invalidate, key) for key in "ab")
         driver.advance()
         driver.advance(0.1)
         assert len(stored.keys()) == 2
@@ -259,7 +236,7 @@ def test_retry_spares_a_value_that_was_set_meanwhile(server, manual, stored):
     client = server.client()
     cache, driver = manual(client)
     server.faults.fail_next(FAILURE, times=2)
-    assert not any(cache.invalidate(key) for key in "ab")
+    assert all(is_refused(cache.invalidate, key) for key in "ab")
     after_script(client, scripts.DELETE, lambda _: cache.set("b", "new"))
     driver.advance()
     assert stored.keys() == ["cache:b"]
@@ -269,9 +246,9 @@ def test_close_ends_the_retries_and_reports_what_is_left(server, manual, caplog)
     cache, driver = manual()
     server.kill()
     with cache:
-        cache.invalidate("a")
+        assert is_refused(cache.invalidate, "a")
     assert caplog.messages[-1] == "1 outdated keys stay in Redis until they expire."
-    cache.invalidate("b")
+    assert is_refused(cache.invalidate, "b")
     assert (driver.sleeps, driver.background) == ([], [])
 
 
@@ -279,32 +256,11 @@ def test_forked_child_keeps_only_the_pending_deletions(server, manual, monkeypat
     cache, _ = manual()
     cache.get("k", lambda: "old")
     server.faults.fail_next(FAILURE)
-    cache.invalidate("k")
+    assert is_refused(cache.invalidate, "k")
     monkeypatch.setattr(logic, "_instances", {cache} & set(logic._instances))
     logic._after_fork()
     assert cache.stats == {}
     assert cache.get("k", lambda: "new") == "new"
-
-
-def test_background_refresh_has_the_context_of_its_caller(server):
-    tenant = contextvars.ContextVar("tenant")
-    with Cache(server.client(), stale_while_revalidate=1000) as cache:
-        cache.set("k", "old")
-        server.time.advance(seconds=300)
-        tenant.set("new")
-        assert cache.get("k", tenant.get) == "old"
-    assert cache.get("k", broken) == "new"
-
-
-def test_async_with_waits_for_a_refresh(server):
-    async def main():
-        async with AsyncCache(server.async_client(), stale_while_revalidate=1000) as cache:
-            await cache.set("k", "old")
-            server.time.advance(seconds=300)
-            assert await cache.get("k", lambda: asyncio.sleep(0, "new")) == "old"
-        assert server.client().hget("cache:k", "value") == b'"new"'
-
-    asyncio.run(main())
 
 
 @pytest.mark.parametrize("is_hung", [False, True])

@@ -155,18 +155,6 @@ def test_key_is_the_same_text_in_every_process():
             key(argument)
 
 
-def test_arguments_are_copied_only_for_a_background_refresh_without_key(pyredis_client):
-    argument, cache = [1], Cache(pyredis_client)
-    for options, is_original in [
-        ({}, True),
-        ({"early": 1}, False),
-        ({"stale_while_revalidate": 1}, False),
-        ({"early": 1, "key": len}, True),
-    ]:
-        function = cached(cache, name=str(options), **options)(lambda given: given is argument)
-        assert function(argument) is is_original
-
-
 def test_decorated_coroutine_function(stopped_server):
     cache, stored = AsyncCache(stopped_server.async_client()), stopped_server.client()
 

@@ -15,9 +15,8 @@ import redis
 from prometheus_client import REGISTRY
 
 from pyredis.caching import AsyncCache, Cache, cached
-from pyredis.caching.logic import Logic
 from pyredis.caching.steps import Scheduler, TaskDriver
-from tests.caching.helpers import broken, counter, eventually
+from tests.caching.helpers import broken, counter, eventually, is_refused
 
 
 @pytest.fixture
@@ -109,7 +108,7 @@ def test_callers_that_waited_share_the_outcome(server, new_cache, fails):
 
 
 def test_a_caller_shares_a_load_whose_lease_it_sees_before_the_loader_does(server, monkeypatch):
-    leased, pause, has_ended = Logic._leased, Logic._pause, threading.Event()
+    leased, pause, has_ended = Cache._leased, Cache._pause, threading.Event()
 
     def late_leased(self, request):
         eventually(lambda: self.stats["misses"] == 2)
@@ -119,8 +118,8 @@ def test_a_caller_shares_a_load_whose_lease_it_sees_before_the_loader_does(serve
         assert has_ended.wait(30)
         return pause(self, request)
 
-    monkeypatch.setattr(Logic, "_leased", late_leased)
-    monkeypatch.setattr(Logic, "_pause", long_pause)
+    monkeypatch.setattr(Cache, "_leased", late_leased)
+    monkeypatch.setattr(Cache, "_pause", long_pause)
     with Cache(server.client(), timeout=60) as cache, ThreadPoolExecutor(2) as pool:
         calls = [pool.submit(cache.get, "k", broken) for _ in range(2)]
         for call in calls:
@@ -143,11 +142,11 @@ def test_full_pool_sends_no_read_to_the_source(server):
 @pytest.mark.parametrize("client", [{}, {"socket_timeout": None}])
 def test_application_goes_on_while_redis_is_frozen(server, new_cache, client):
     cache = new_cache(server, client, timeout=1, retry_after=0.05, lease=1000)
-    eventually(lambda: cache.set("warm", "old"))
+    eventually(lambda: not is_refused(cache.set, "warm", "old"))
     server.pause()
     try:
         assert [cache.get("cold", lambda: 1) for _ in range(200)] == [1] * 200
-        assert not cache.invalidate("warm")
+        assert is_refused(cache.invalidate, "warm")
         assert threading.active_count() < 50
     finally:
         server.resume()

@@ -8,7 +8,7 @@ from decimal import Decimal
 import pytest
 import redis
 
-from pyredis.caching import AsyncCache, Cache, cached, logic
+from pyredis.caching import AsyncCache, Cache, cached
 from pyredis.local import LocalServer
 from tests.caching.helpers import broken, counter
 
@@ -114,22 +114,6 @@ def test_a_task_that_only_hits_the_second_tier_sees_invalidations(pyredis_server
                 assert "new" in [await read() for _ in range(100)]
 
     asyncio.run(main())
-
-
-def test_only_a_few_refreshes_run_at_a_time(manual, stopped_server):
-    cache, driver = manual(stale_while_revalidate=1000)
-    keys = [str(number) for number in range(3 * logic._REFRESHES_MAX)]
-    for key in keys:
-        cache.set(key, "old")
-    stopped_server.time.advance(101)
-    finished = []  # A traceback can keep a refresh alive like this, and it must not count.
-    for stale in (3, 2, 1):
-        values = [cache.get(key, lambda: "new") for key in keys]
-        assert values.count("old") == stale * logic._REFRESHES_MAX
-        assert len(driver.background) == logic._REFRESHES_MAX
-        finished += driver.background
-        driver.join()
-        driver.advance()
 
 
 def test_equal_arguments_have_one_key():

@@ -5,7 +5,8 @@ import pytest
 from pyredis.caching import scripts
 from tests.caching.doubles import NOW_MS
 
-TIMES = ("fresh_until", "lease_until", "retry_at")
+TIMES = ("stored_at", "fresh_until", "lease_until", "retry_at")
+MINE = f"me{NOW_MS}000"  # the generation that the caller "me" begins
 LEASED = {"owner": "other", "generation": "g", "lease_until": 1}
 
 
@@ -65,26 +66,24 @@ def test_read_tells_each_caller_what_to_do(redis):
         (LEASED | {"ended": "earlier"}, 0, 0, 0, "wait"),
         (LEASED | {"owner": "me"}, 0, 0, 0, "load"),
     ]:
-        arguments = "me", "awaited", 7, head_start, while_revalidate, if_error
+        arguments = f"me awaited 7 {head_start} {while_revalidate} {if_error}"
         generation, expected = "other" if verdict == "wait" else "", entry
         if verdict in ("load", "refresh"):
-            generation = entry.get("generation", "me")
+            generation = entry.get("generation", MINE)
             expected = entry | {"owner": "me", "generation": generation, "lease_until": 7}
-        reply = [verdict, entry.get("value"), entry.get("fresh_until", 0), None, generation]
-        assert run(redis, scripts.READ, entry, *arguments)[:2] == (reply, expected), arguments
+        left = entry.get("fresh_until", -if_error)
+        reply = f"{verdict} {left} {generation} \n{entry.get('value', '')}"
+        assert run(redis, scripts.READ, entry, arguments)[:2] == (reply, expected), arguments
 
 
 def test_entry_lives_for_at_least_ten_leases(redis):
-    ttls = [
-        run(redis, scripts.READ, value(0), "me", "", 7, 0, 0, 0, ttl=each)[2]
-        for each in (0, 69, 71)
-    ]
+    ttls = [run(redis, scripts.READ, value(0), "me  7 0 0 0", ttl=each)[2] for each in (0, 69, 71)]
     assert ttls == [70, 70, 71]
 
 
 def test_only_a_caller_that_was_not_overtaken_stores_its_value(redis):
     leased = value(-1, **LEASED, retry_at=1)
-    stored = {"value": "new", "cost": "3", "fresh_until": 20}
+    stored = {"value": "new", "cost": "3", "fresh_until": 20, "stored_at": 0}
     written = value(5, written="g")
     for role, generation, entry, outcome in [
         ("loader", "g", leased, (1, stored, 30)),
@@ -96,7 +95,8 @@ def test_only_a_caller_that_was_not_overtaken_stores_its_value(redis):
         ("writer", "g", written, (1, written, -1)),  # the command was repeated
         ("writer", "older", written, (0, {}, -2)),
     ]:
-        assert run(redis, scripts.STORE, entry, role, generation, "new", "", 3, 20, 30) == outcome
+        arguments = role, generation, "new", "", "", 3, 20, 30
+        assert run(redis, scripts.STORE, entry, *arguments) == outcome
 
 
 def test_only_its_owner_releases_a_lease(redis):
@@ -117,7 +117,7 @@ def test_only_an_entry_from_before_a_deletion_is_deleted_again(redis):
 
 
 def test_write_begins_by_removing_the_value_and_taking_the_lease(redis):
-    entry = {"writer": "me", "owner": "me", "generation": "me", "lease_until": 7}
+    entry = {"writer": "me", "owner": "me", "generation": MINE, "lease_until": 7}
     assert run(redis, scripts.BEGIN_WRITE, value(9, **LEASED), "me", 7) == (
         NOW_MS * 1000,
         entry,
@@ -129,8 +129,9 @@ def test_drained_write_removes_only_what_loaders_read(redis):
     for entry, stays in [
         (value(9), False),
         (LEASED, False),
-        (value(9, cost="-1"), True),
-        (value(9, cost="-1", generation="g"), False),
+        (value(9, cost="-1"), False),
+        (value(9, cost="-1", written="w"), True),
+        (value(9, cost="-1", written="w", generation="g"), False),
         (LEASED | {"writer": "other"}, True),
         (LEASED | {"writer": "dead"}, False),
     ]:

@@ -47,10 +47,10 @@ class Rig:
     def read(self, keys, fresh_for=100):
         """Do what a cache does when Redis answers with a hit."""
         for key in keys:
-            self.tier.fill(self.tier.reserve(key), b"v", fresh_for)
+            self.tier.fill(self.tier.reserve(key), b"v", fresh_for, ())
 
     def held(self):
-        return "".join(key for key in "abc" if self.tier.get(key))
+        return "".join(key for key in "abc" if self.tier.get(key, ()))
 
     def subscribe(self):
         self.listeners.append(self.driver.background.pop(0))
@@ -102,7 +102,7 @@ def test_tier_without_a_size_does_not_subscribe(clock):
 def test_value_outlives_neither_its_own_ttl_nor_that_of_the_tier(rig, clock, fresh_for, lifetime):
     slot = rig.tier.reserve("a")
     clock.now = 1  # the time that the reply took counts
-    rig.tier.fill(slot, b"v", fresh_for)
+    rig.tier.fill(slot, b"v", fresh_for, ())
     clock.now = lifetime - 0.001
     assert rig.held() == "a"
     clock.now = lifetime
@@ -112,9 +112,9 @@ def test_value_outlives_neither_its_own_ttl_nor_that_of_the_tier(rig, clock, fre
 @pytest.mark.parametrize("use", [LocalTier.get, LocalTier.reserve])
 def test_least_recently_used_value_is_evicted(rig, use):
     rig.read("ab")
-    use(rig.tier, "a")
+    rig.tier.get("a", ()) if use is LocalTier.get else use(rig.tier, "a")
     rig.read("c")
-    assert (rig.tier.get("b"), rig.tier.get("c")) == (None, b"v")
+    assert (rig.tier.get("b", ()), rig.tier.get("c", ())) == (None, b"v")
 
 
 def test_value_that_is_read_again_gets_a_new_lifetime(rig, clock):

@@ -172,7 +172,9 @@ def test_queue_survives_the_death_of_its_worker_at_any_step(server, manual, stor
         server.time.advance(seconds=10)
     cache.drain(database.write)
     assert [value for value, _ in itertools.groupby(database.log)] == list(range(12))
-    assert set(stored.hkeys("cache:{#cache:writes}")) == {
+    assert {name.partition(":")[0] for name in stored.hkeys("cache:{#cache:writes}")} == {
+        "cursor",
+        "sender",
         "done",
         "last",
         "token",

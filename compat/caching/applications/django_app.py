@@ -1,6 +1,7 @@
 """Items with versions in Django, behind a ``Cache``."""
 
 import time
+from contextlib import suppress
 
 import redis
 from django.conf import settings
@@ -10,7 +11,7 @@ from django.http import JsonResponse
 from django.urls import path
 from settings import DATABASE, QUERY_S, new_client
 
-from pyredis.caching import Cache, cached
+from pyredis.caching import Cache, UnavailableError, cached
 
 _SQLITE = {"NAME": DATABASE, "OPTIONS": {"timeout": 30, "transaction_mode": "IMMEDIATE"}}
 settings.configure(
@@ -37,6 +38,11 @@ def version_of(item, loads):
     return version
 
 
+def invalidate(item):
+    with suppress(UnavailableError):  # the cache repeats it in the background
+        version_of.invalidate(item, [])
+
+
 def view(request, item):
     if request.method == "GET":
         loads = []
@@ -44,7 +50,7 @@ def view(request, item):
     with transaction.atomic():
         Item.objects.filter(pk=item).update(version=models.F("version") + 1)
         version = Item.objects.get(pk=item).version
-        transaction.on_commit(lambda: version_of.invalidate(item, []))
+        transaction.on_commit(lambda: invalidate(item))
     return JsonResponse({"version": version})
 
 

@@ -2,13 +2,13 @@
 
 import asyncio
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 
 import redis.asyncio
 from fastapi import FastAPI
 from settings import DATABASE, QUERY_S, new_client
 
-from pyredis.caching import AsyncCache, cached
+from pyredis.caching import AsyncCache, UnavailableError, cached
 
 application = FastAPI()
 cache = AsyncCache(new_client(redis.asyncio))
@@ -37,5 +37,6 @@ async def read(item: int):
 async def change(item: int):
     statement = "UPDATE item SET version = version + 1 WHERE id = ? RETURNING version"
     version = await asyncio.to_thread(query, statement, item)
-    await version_of.invalidate(item, [])
+    with suppress(UnavailableError):  # the cache repeats it in the background
+        await version_of.invalidate(item, [])
     return {"version": version}

@@ -1,0 +1,59 @@
+"""Operations on many keys take a few round trips for each node."""
+
+import pytest
+import redis.asyncio
+
+from tests.caching.helpers import broken
+
+KEYS = [f"key{number}" for number in range(200)]
+
+
+@pytest.fixture
+def sends(monkeypatch):
+    """A list that gets an item whenever a client sends scripts."""
+    found = []
+
+    def count(kind):
+        send = kind.send_packed_command
+
+        def counted(self, command, *args, **options):
+            if b"EVAL" in b"".join(command):
+                found.append(command)
+            return send(self, command, *args, **options)
+
+        monkeypatch.setattr(kind, "send_packed_command", counted)
+
+    count(redis.connection.AbstractConnection)
+    count(redis.asyncio.connection.AbstractConnection)
+    return found
+
+
+def load(keys):
+    return {key: f"{key}\0é" for key in keys}
+
+
+@pytest.mark.parametrize("kind", ["server", pytest.param("cluster", marks=pytest.mark.slow)])
+def test_many_misses_take_a_few_round_trips(request, new_cache, sends, kind):
+    server = request.getfixturevalue(f"pyredis_{kind}")
+    nodes = len(server.primaries) if kind == "cluster" else 1
+    cache = new_cache(server, {"decode_responses": True}, lease=1000)
+    cache.get_many(["warm", "up"], load, tags=["t"])
+    for loader, most in [(load, 3 * nodes + 2), (broken, nodes + 1)]:
+        sends.clear()
+        assert cache.get_many(KEYS, loader, tags=["t"]) == load(KEYS)
+        assert len(sends) <= most
+    sends.clear()
+    cache.clear()
+    assert len(sends) <= nodes + 2  # with a probe, whose script the node does not know yet
+    assert cache.get_many(KEYS) == {}
+
+
+@pytest.mark.slow
+def test_many_keys_are_found_while_slots_move_and_after_a_failover(pyredis_cluster, new_cache):
+    cache = new_cache(pyredis_cluster, {})
+    cache.get_many(KEYS, load)
+    with pyredis_cluster.begin_slot_move("cache:key7", keys=["cache:key7"]):
+        assert cache.get_many(KEYS, broken) == load(KEYS)
+    assert cache.get_many(KEYS, broken) == load(KEYS)
+    pyredis_cluster.failover(pyredis_cluster.primary_of("cache:key7"))
+    assert cache.get_many(KEYS, broken) == load(KEYS)
