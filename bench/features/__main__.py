@@ -9,7 +9,7 @@ from datetime import datetime
 from importlib import import_module
 from pathlib import Path
 
-GROUPS = ("commands", "modules", "tools")
+GROUPS = ("commands", "modules", "tools", "libraries")
 
 
 def arguments() -> argparse.Namespace:
