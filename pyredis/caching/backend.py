@@ -74,10 +74,12 @@ class _Queue:
             turn.set_result(None)
 
     def leave(self, turn: Call) -> None:
-        if len(self._turns) > self._width:
-            # Slowly: each step opens a connection, and with TLS that takes much CPU time.
-            self._width = min(self._width + 1 / 8, _IN_FLIGHT_MAX)
+        has_waiters = len(self._turns) > self._width
         del self._turns[turn]
+        if not has_waiters:
+            return
+        # Slowly: each step opens a connection, and with TLS that takes much CPU time.
+        self._width = min(self._width + 1 / 8, _IN_FLIGHT_MAX)
         for each in itertools.islice(self._turns, int(self._width)):
             if not each.done():
                 each.set_result(None)
@@ -123,8 +125,14 @@ class Backend:
 
         The calls for one node travel together, in a pipeline.
         """
+        if len(calls) == 1:
+            keys, arguments = calls[0]
+            try:
+                return [(yield from self.run(script, keys, *arguments))]
+            except UnavailableError as error:
+                return [error]
         replies: list[Any] = [_ALONE] * len(calls)
-        for positions in self._pipelines(calls) if len(calls) > 1 else ():
+        for positions in self._pipelines(calls):
             part = [calls[at] for at in positions]
             attempt = partial(self._evaluate_all, script, part)
             try:
@@ -279,8 +287,8 @@ class Backend:
         try:
             yield from self._wait(call, timeouts, node)
         except INTERRUPTIONS:
+            self._interrupted -= {each for each in self._interrupted.copy() if each.done()}
             self._interrupted.add(call)
-            call.add_done_callback(self._interrupted.discard)
             raise
         if not call.done():
             assert timeouts is not None
@@ -451,6 +459,8 @@ class Backend:
     def _must_wait_in_pool(self, node: str) -> bool:
         """Return whether the client has a blocking pool without a free connection."""
         pool = self._pool(node)
+        if type(pool) is redis.ConnectionPool:  # the usual case; the other tests are slow
+            return False
         if isinstance(pool, redis.asyncio.BlockingConnectionPool):
             return not pool.can_get_connection()
         return isinstance(pool, redis.BlockingConnectionPool) and pool.pool.empty()

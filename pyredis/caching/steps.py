@@ -6,7 +6,6 @@ exception back. So ``value = yield loader`` means ``loader()`` or ``await loader
 """
 
 import asyncio
-import concurrent.futures
 import contextvars
 import heapq
 import inspect
@@ -22,7 +21,7 @@ from typing import Any, NamedTuple, Protocol, TypeVar
 
 T = TypeVar("T")
 Steps = Generator[Callable[[], Any], Any, T]
-Call = concurrent.futures.Future[Any] | asyncio.Future[Any]
+
 
 log = logging.getLogger("pyredis.caching")
 
@@ -47,6 +46,49 @@ def _catchable(error: BaseException) -> BaseException:
     if isinstance(error, GeneratorExit):  # the task that runs them is being destroyed
         raise error
     return error if isinstance(error, FAILURES) else Interruption(error)
+
+
+class ThreadFuture:
+    """A result that threads can wait for.
+
+    ``concurrent.futures.Future`` wakes a waiter while it holds a lock that the waiter needs, and
+    the additional switches between the threads cost more than a command.
+    """
+
+    def __init__(self) -> None:
+        self._pending = threading.Lock()
+        self._pending.acquire()
+        self._is_done = False
+        self._result: Any = None
+        self._error: BaseException | None = None
+
+    def done(self) -> bool:
+        return self._is_done
+
+    def cancel(self) -> None:
+        pass  # a thread cannot be interrupted
+
+    def cancelled(self) -> bool:
+        return False
+
+    def set_result(self, result: Any, error: BaseException | None = None) -> None:
+        self._result, self._error, self._is_done = result, error, True
+        self._pending.release()
+
+    def exception(self) -> BaseException | None:
+        return self._error
+
+    def result(self) -> Any:
+        if self._error is not None:
+            raise self._error
+        return self._result
+
+    def wait(self, seconds: float | None) -> None:
+        if not self._is_done and self._pending.acquire(timeout=-1 if seconds is None else seconds):
+            self._pending.release()  # for the next waiter
+
+
+Call = ThreadFuture | asyncio.Future[Any]
 
 
 class Driver(Protocol):
@@ -122,36 +164,36 @@ class ThreadDriver:
 
     def start(self, function: Callable[[], Any]) -> Call:
         # Not a ThreadPoolExecutor: a program could not exit while one of its threads hangs.
-        call = concurrent.futures.Future[Any]()
+        call = ThreadFuture()
         try:
             inbox = self._idle.pop()
         except IndexError:
             inbox = queue.SimpleQueue()
             threading.Thread(target=self._serve, args=(inbox,), daemon=True).start()
-        inbox.put((call, partial(contextvars.copy_context().run, function)))
+        inbox.put((call, contextvars.copy_context(), function))
         return call
 
     def _serve(self, inbox: queue.SimpleQueue[Any]) -> None:
         while True:
             try:
-                call, function = inbox.get(timeout=_IDLE_S)
+                call, context, function = inbox.get(timeout=_IDLE_S)
             except queue.Empty:
                 with suppress(ValueError):  # ``start`` has just taken the inbox
                     return self._idle.remove(inbox)
                 continue
-            if call.set_running_or_notify_cancel():
-                try:
-                    call.set_result(function())
-                except BaseException as error:
-                    call.set_exception(error)
-            self._idle.append(inbox)
+            result = error = None
+            try:
+                result = context.run(function)
+            except BaseException as raised:
+                error = raised
+            self._idle.append(inbox)  # first, so that the caller's next command finds this thread
+            call.set_result(result, error)
 
     def new_future(self) -> Call:
-        return concurrent.futures.Future()
+        return ThreadFuture()
 
-    def wait(self, call: concurrent.futures.Future[Any], seconds: float | None) -> None:
-        with suppress(TimeoutError):
-            call.exception(seconds)
+    def wait(self, call: ThreadFuture, seconds: float | None) -> None:
+        call.wait(seconds)
 
     def spawn(self, steps: Steps[None]) -> None:
         context = contextvars.copy_context()  # as for a task

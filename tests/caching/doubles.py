@@ -1,8 +1,6 @@
 """A clock and a driver that let a test of ``pyredis.caching`` decide when things happen."""
 
-from concurrent.futures import Future
-
-from pyredis.caching.steps import ThreadDriver
+from pyredis.caching.steps import ThreadDriver, ThreadFuture
 
 NOW_MS = 1_800_000_000_250
 
@@ -41,11 +39,11 @@ class ManualDriver(ThreadDriver):
         self.on_sleep()
 
     def start(self, function):
-        call = Future()
+        call = ThreadFuture()
         try:
             call.set_result(function())
         except BaseException as error:
-            call.set_exception(error)
+            call.set_result(None, error)
         return call
 
     def spawn(self, steps):
