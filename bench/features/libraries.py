@@ -55,10 +55,13 @@ def _times(count: int, function: Callable[..., object], *arguments: object) -> C
 
 @contextmanager
 def _cache(run: Run) -> Iterator[tuple[Cache, Any]]:
-    with run.server(REDIS) as server, redis.Redis(port=server.port) as client:
-        with Cache(client) as cache:
-            client.set("plain", json.dumps(_VALUE))
-            yield cache, client
+    with (
+        run.server(REDIS) as server,
+        redis.Redis(port=server.port) as client,
+        Cache(client) as cache,
+    ):
+        client.set("plain", json.dumps(_VALUE))
+        yield cache, client
 
 
 @row("Cache.get, {} hits", 1000, peer="GET of redis-py")

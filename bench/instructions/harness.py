@@ -16,8 +16,7 @@ import signal
 import socket
 import sys
 import time
-from collections.abc import Callable
-from functools import cache, partial
+from functools import partial
 from typing import Any, Final
 
 TESTS: Final = 20  # the number of tests that one request runs
@@ -91,26 +90,32 @@ def run_tests_with_fakes() -> None:
     """Run tests that each have a new ``FakeServer``."""
     from pyredis.testing import FakeRedis, FakeServer
 
-    test = _typical_test()
     for number in range(TESTS):
-        test(FakeRedis(server=FakeServer()), number)
+        _ten_commands(FakeRedis(server=FakeServer()), number)
 
 
 def run_tests_with_servers() -> None:
     """Run tests that each have a new ``Server``, which listens on a port."""
     from pyredis.testing import Server
 
-    test = _typical_test()
     for number in range(TESTS):
         with Server(seed=1) as server:
-            test(server.client(), number)
+            _ten_commands(server.client(), number)
 
 
-@cache
-def _typical_test() -> Callable[[Any, int], None]:
-    os.environ.update(LIBRARY="pyredis.testing", TESTS=str(TESTS))
-    path = os.path.join(os.path.dirname(__file__), os.pardir, "typical_suite.py")
-    return runpy.run_path(path)["test_ten_commands"]
+def _ten_commands(client: Any, number: int) -> None:
+    client.set("a", "x" * 100, ex=60)
+    client.hset("h", mapping={"a": 1, "b": 2})
+    client.rpush("l", *range(20))
+    client.zadd("z", {"a": 1, "b": 2})
+    assert client.get("a")
+    assert client.hgetall("h")
+    assert client.lrange("l", 0, -1)
+    assert client.zrange("z", 0, -1, withscores=True)
+    assert client.pipeline().incr("c").expire("c", 5).execute() == [1, True]
+    if number % 10 == 9:
+        with client.lock("lock", timeout=5):
+            pass
 
 
 _REQUESTS: Final = {
