@@ -46,14 +46,6 @@ def _is_list_mock(function: object) -> bool:
     return isinstance(getattr(function, "side_effect", None), Iterator)
 
 
-def _travellers() -> list[Any]:
-    """Return time-machine's stack of active clocks, which had another name before version 3."""
-    names = vars(require("time_machine", "Moving time"))
-    name = "traveller_stack" if "traveller_stack" in names else "coordinates_stack"
-    stack: list[Any] = names[name]
-    return stack
-
-
 class _MovedMock:
     """Takes the place of a mock of ``time.time``, and adds an offset.
 
@@ -102,9 +94,12 @@ class _ProcessClock:
                 time.time = _MovedMock(time.time)
             return time.time.shift
         # A clock of our own besides the test's would break the order of time-machine's stack.
-        travellers = _travellers()
+        machine = require("time_machine", "Moving time")
+        travellers = getattr(machine, "traveller_stack", None)
+        if travellers is None:  # Earlier versions would also move the monotonic clock.
+            raise ImportError("Moving time needs time-machine 3: run pip install -U time-machine.")
         if not travellers:
-            self._travel = require("time_machine", "Moving time").travel(_real_time(), tick=True)
+            self._travel = machine.travel(_real_time(), tick=True)
             self._travel.start()
             _real_time()  # it ticks from the first reading on
         return travellers[-1].shift
@@ -118,7 +113,7 @@ class _ProcessClock:
             travel, self._travel = self._travel, None
             if travel is not None:
                 # ``stop`` ends the innermost journey, and the test may have begun one since.
-                stack = _travellers()
+                stack = require("time_machine", "Moving time").traveller_stack
                 stack.append(stack.pop(0))
                 travel.stop()
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import contextlib
 import functools
 import weakref
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Collection
+from importlib import import_module
 from inspect import signature
 from typing import TYPE_CHECKING, Any, Self
 
@@ -150,7 +151,9 @@ class Endpoint(Clients):
         # The class comes from its own module, because a test may have patched ``redis.Redis``.
         client_class = require(module, "A client").Redis
         address = {"host": self._host, "port": self._port}
-        return client_class(**address | self._client_options([client_class], options))
+        options = self._client_options([client_class], options)
+        set_default_driver_info(options, client_parameters(client_class), client_class)
+        return client_class(**address | options)
 
     def _client_options(self, classes: list[Any], options: dict[str, Any]) -> dict[str, Any]:
         """Check that one of ``classes`` accepts each option, and add the password and TLS."""
@@ -201,19 +204,58 @@ def close_with_loop(client: Any) -> Any:
     return client
 
 
-def unbind_locks(*owners: Any) -> None:
-    """Give the parts of a new async client locks that work in one event loop after another.
+class _LockOfEachLoop:
+    """Replaces an ``asyncio.Lock``, which belongs for good to the first loop that waits for it."""
 
-    An ``asyncio.Lock`` belongs for good to the first loop in which a task has waited for it.
-    """
+    def __init__(self, library: Any) -> None:
+        self._asyncio = library
+        self._loop: Any = None
+        self._lock: Any = None
+
+    def _current(self) -> Any:
+        if (loop := self._asyncio.get_running_loop()) is not self._loop:
+            self._loop, self._lock = loop, self._asyncio.Lock()
+        return self._lock
+
+    def acquire(self) -> Any:
+        return self._current().acquire()
+
+    def release(self) -> None:
+        self._current().release()
+
+    def locked(self) -> bool:
+        return self._lock is not None and self._lock.locked()
+
+    async def __aenter__(self) -> None:
+        await self.acquire()
+
+    async def __aexit__(self, *exception: object) -> None:
+        self.release()
+
+
+def unbind_locks(*owners: Any) -> None:
+    """Give the parts of an idle async client locks that work in one event loop after another."""
     import asyncio  # A test with only synchronous clients does not pay for this import.
 
     for owner in owners:
-        for name in ("_lock", "_single_conn_lock", "_initialize_lock"):
-            if hasattr(owner, name):
-                lock: Any = asyncio.Lock()
-                lock._get_loop = asyncio.get_running_loop
-                setattr(owner, name, lock)
+        for name in (*getattr(owner, "__dict__", ()), *getattr(owner, "__slots__", ())):
+            if isinstance(getattr(owner, name, None), asyncio.locks.Lock):
+                setattr(owner, name, _LockOfEachLoop(asyncio))
+
+
+def set_default_driver_info(
+    options: dict[str, Any], parameters: Collection[str], library_class: type
+) -> None:
+    """Add the default ``driver_info``, for which redis-py would read its version from the disk."""
+    names = ("driver_info", "lib_name", "lib_version")
+    if "driver_info" in parameters and options.keys().isdisjoint(names):
+        options["driver_info"] = _driver_info_factory(library_class.__module__.partition(".")[0])()
+
+
+@functools.cache
+def _driver_info_factory(package: str) -> Callable[[], Any]:
+    info_class = import_module(f"{package}.driver_info").DriverInfo
+    return functools.partial(info_class, lib_version=import_module(package).__version__)
 
 
 @functools.cache

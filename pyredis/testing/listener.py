@@ -42,7 +42,7 @@ from pyredis.testing import current
 from pyredis.testing.channel import Channel, format_address
 from pyredis.testing.errors import UsageError
 from pyredis.testing.node import HOST, InProcessHost
-from pyredis.testing.originals import Thread, get_ident
+from pyredis.testing.originals import Thread, get_ident, unpatched
 
 if TYPE_CHECKING:
     import ssl
@@ -77,7 +77,7 @@ class Listener:
         self.ports: list[Port] = []
         self.bridges: set[_Bridge] = set()
         self.links: set[_Link] = set()
-        with importing():  # for the real functions
+        with unpatched("select", "selectors", "sys"):
             self._selector = sockets.new_selector()
         self._alarm = Socket(type=_socket.SOCK_DGRAM)  # it sends to itself, to end a ``select``
         self._alarm.bind((HOST, 0))

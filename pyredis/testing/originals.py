@@ -65,23 +65,26 @@ class _UnpatchedModule(ModuleType):
 
 
 @contextlib.contextmanager
-def unpatched() -> Iterator[None]:
+def unpatched(*only: str) -> Iterator[None]:
     """Let this thread see the real functions and modules. Other threads keep seeing the patches.
 
     Modules that a test has removed from ``sys.modules`` return, so that none is imported twice.
+    Searching all modules for patches takes longer than starting a server, so code that imports
+    nothing names the ``only`` ones that it uses.
     """
     with _LOCK, contextlib.ExitStack() as undo:
         if not _unpatched_threads:
             _unpatched_threads.append(get_ident())
             undo.callback(_unpatched_threads.clear)
-            for module, namespace in _NAMESPACES.items():
-                if type(module) is ModuleType and vars(module) != namespace:
-                    module.__class__ = _UnpatchedModule
-                    undo.callback(setattr, module, "__class__", ModuleType)
-            # These names are not looked up through their module, so they have to be replaced.
-            for name in ("__import__", "open"):
-                if vars(builtins)[name] is not _NAMESPACES[builtins][name]:
-                    _replace(vars(builtins), name, _by_thread(name), undo)
+        for module in [_MODULES[name] for name in only] or _NAMESPACES:
+            if type(module) is ModuleType and vars(module) != _NAMESPACES[module]:
+                module.__class__ = _UnpatchedModule
+                undo.callback(setattr, module, "__class__", ModuleType)
+        # These names are not looked up through their module, so they have to be replaced.
+        for name in ("__import__", "open"):
+            if vars(builtins)[name] is not _NAMESPACES[builtins][name]:
+                _replace(vars(builtins), name, _by_thread(name), undo)
+        if not only:
             for name, module in _MODULES.items():
                 if sys.modules.setdefault(name, module) is not module:
                     _replace(sys.modules, name, module, undo)

@@ -250,7 +250,8 @@ def pytest_runtest_makereport(
     # A report of the fault search already has the records of the run that has failed.
     if report.failed and not hasattr(report, "pyredis_is_of_fault_search"):
         try:
-            report.sections.extend(_records(item))
+            has_commands = hasattr(report, "pyredis_has_commands")
+            report.sections.extend(_records(item, with_commands=not has_commands))
         except Exception as problem:  # an exception of a hook would end the whole run
             report.sections.append(("Records of pyredis", f"They are not available: {problem!r}"))
     if report.when == "teardown":
@@ -267,12 +268,12 @@ def _end_phase(phase: str, *, has_failed: bool) -> None:
         check_faults(ignore_missed=has_failed)
 
 
-def _records(item: pytest.Item) -> Iterator[tuple[str, str]]:
+def _records(item: pytest.Item, *, with_commands: bool) -> Iterator[tuple[str, str]]:
     """Yield the titles and the texts of the sections for a failure's report."""
     log = current.timeline.lines()
     has_shuffled = bool(current.shuffled)
     for name, server in _reported_servers(item).items():
-        if commands := server.commands[-_REPORTED_COMMANDS:]:
+        if with_commands and (commands := server.commands[-_REPORTED_COMMANDS:]):
             yield f"Last commands of {name}", "\n".join(map(str, commands))
         if server is current.session:
             log += (f"port {server.port}  {line}" for line in server.log[-_REPORTED_LINES:])
@@ -550,11 +551,8 @@ def _exclusive(request: pytest.FixtureRequest) -> Iterator[None]:
     if "workerinput" not in config or "_pyredis_has_lock" in config:
         yield
         return
-    import sqlite3  # the standard library's only file lock that works on every system
-
     shared = request.getfixturevalue("tmp_path_factory").getbasetemp().parent
-    with contextlib.closing(sqlite3.connect(shared / "pyredis.lock", timeout=86400)) as lock:
-        lock.execute("BEGIN EXCLUSIVE")
+    with require("filelock", "--pyredis-url with xdist").FileLock(shared / "pyredis.lock"):
         config["_pyredis_has_lock"] = True  # a test may ask for another fixture while it runs
         try:
             yield

@@ -548,3 +548,22 @@ def test_no_faults_refuses_a_function_whose_body_runs_later() -> None:
     for function in (coroutine, generator):
         with pytest.raises(UsageError, match="with no_faults"):
             no_faults()(function)
+
+
+@pytest.mark.parametrize(
+    "fixture", ["pyredis_server", pytest.param("pyredis_session_server", marks=pytest.mark.slow)]
+)
+def test_a_report_marks_the_hit_and_has_no_handshakes(run_pytest_here: RunPytest, fixture) -> None:
+    source = f"""
+        import pytest
+
+        @pytest.mark.pyredis_fault_search(faults="lost-reply")
+        def test_it({fixture}):
+            client = {fixture}.client()
+            client.set("count", 0)
+            client.incr("count")
+            assert client.get("count") == b"1"
+    """
+    output = run_pytest_here(source).stdout
+    assert "-\n    SET count 0\n>>> INCRBY count 1\n    INCRBY count 1\n    GET count\n" in output
+    assert "SETINFO" not in output

@@ -8,6 +8,8 @@ from unittest import mock
 
 import pytest
 
+from pyredis.base import starting
+from pyredis.testing import Server
 from pyredis.testing.originals import unpatched
 from tests.testing.conftest import RunPytest
 
@@ -73,3 +75,22 @@ def test_a_report_has_the_log_and_survives_an_error_of_its_own(run_pytest_here: 
     assert "  port 6379  abc\n" in output
     assert "They are not available: AttributeError" in output
     assert " 2 failed in " in output
+
+
+def test_a_new_server_searches_no_more_than_a_few_modules_for_patches(monkeypatch) -> None:
+    Server().close()
+    monkeypatch.setattr(starting, "guards", None)  # so that a full search fails
+    with (
+        mock.patch("os.path.normpath"),
+        mock.patch("selectors.DefaultSelector"),
+        Server() as server,
+    ):
+        assert server.client().ping()
+
+
+def test_a_full_search_may_follow_a_partial_one() -> None:
+    listdir = os.listdir
+    with mock.patch("os.listdir") as patch, unpatched("re"):
+        with unpatched():
+            assert os.listdir is listdir
+        assert os.listdir is patch

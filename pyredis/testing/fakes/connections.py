@@ -8,13 +8,13 @@ are discovered from the installed version's signatures.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from importlib import import_module
 from inspect import signature
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Self
 
 from pyredis.testing import current
-from pyredis.testing.connections import Endpoint, client_parameters
+from pyredis.testing.connections import Endpoint, client_parameters, set_default_driver_info
 from pyredis.testing.directives import Version
 from pyredis.testing.errors import UsageError
 from pyredis.testing.fakes.server import FakeServer
@@ -175,7 +175,7 @@ class ToFakeServer(_Connection):
         path = options.get("path")
         options.setdefault("socket_timeout", None)  # as in fakeredis, a BLPOP may take any time
         known = _init_parameters(type(self).__mro__)
-        _set_default_driver_info(options, known, self.library_error)
+        set_default_driver_info(options, known, self.library_error)
         super().__init__(*args, **{name: options[name] for name in options if name in known})
         if path is not None:
             self.path = path
@@ -338,30 +338,15 @@ def _initialize(
     The library builds the pool, so ``connection_kwargs`` has the entries that programs expect.
     """
     options = dict(options)
-    _set_default_driver_info(options, client_parameters(library_client), library_client)
+    set_default_driver_info(options, client_parameters(library_client), library_client)
     library_client.__init__(client, **options)
     pool = client.connection_pool
     pool.connection_class = connection_class
     pool.connection_kwargs.update(connection_options)
 
 
-def _set_default_driver_info(
-    options: dict[str, Any], parameters: Collection[str], library_class: type
-) -> None:
-    """Add the default ``driver_info``, for which redis-py would read its version from the disk."""
-    names = ("driver_info", "lib_name", "lib_version")
-    if "driver_info" in parameters and options.keys().isdisjoint(names):
-        options["driver_info"] = _driver_info_factory(library_class.__module__.partition(".")[0])()
-
-
 def _no_maintenance_notifications() -> Any:
     return import_module("redis.maint_notifications").MaintNotificationsConfig(enabled=False)
-
-
-@functools.cache
-def _driver_info_factory(package: str) -> Callable[[], Any]:
-    info_class = import_module(f"{package}.driver_info").DriverInfo
-    return functools.partial(info_class, lib_version=import_module(package).__version__)
 
 
 @functools.cache

@@ -273,6 +273,10 @@ class FaultSearch:
         report = (yield).get_result()
         if report.failed and call.excinfo is not None:
             attempt.error = attempt.error or call.excinfo.value
+        if report.failed and attempt.run.hit is not None:
+            title = "Commands (>>> is the one that the fault hit)"
+            report.sections.append((title, attempt.run.commands_around_hit()))
+            report.pyredis_has_commands = True
         if not self._is_last_run:
             return
         if report.failed:

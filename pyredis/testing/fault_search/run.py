@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.testing import current
 from pyredis.testing.errors import UsageError
@@ -32,6 +32,8 @@ if TYPE_CHECKING:
     from pyredis.testing.session.parent import SessionServer
 
     Target = InProcessNode | SessionServer
+
+_SHOWN_COMMANDS: Final = 10  # on either side of the one that a fault has hit
 
 
 class Hit(NamedTuple):
@@ -66,6 +68,8 @@ class Run:
         self.hit: Hit | None = None
         self.has_client_left = False
         self._counts: Counter[str] = Counter()  # of the commands, by name
+        self._earlier: deque[Call] = deque(maxlen=_SHOWN_COMMANDS)  # than the hit
+        self._later: list[Call] = []
         self._faults: dict[Target, list[Fault]] = {}
         self._watching = allocate_lock()  # held during ``watching``
 
@@ -77,6 +81,16 @@ class Run:
         if self.hit.case.fault == "lost-write":  # it has to lose a write that was acknowledged
             return self.hit.command.call.changed_data and not self.has_client_left
         return True
+
+    def commands_around_hit(self) -> str:
+        """Return the lines of a report. Faults see no handshakes, so there are none."""
+        assert self.hit is not None
+        lines = [f"    {each}" for call in self._earlier for each in (*call.queued, call)]
+        lines += [f"    {each}" for each in self.hit.command.call.queued]
+        lines.append(f">>> {self.hit.command.call}")
+        shown = self._later[:_SHOWN_COMMANDS]
+        lines += [f"    {each}" for call in shown for each in (*call.queued, call)]
+        return "\n".join(lines if shown == self._later else [*lines, "    ..."])
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:
@@ -108,6 +122,8 @@ class Run:
     def _arm(self, node: Target) -> None:
         if self.hit is None and node not in self._faults:
             self._faults[node] = self._create_faults(node)
+            if self.case is not None:
+                self._faults[node].append(node.faults.record(where=self._note_later))
             for fault in self._faults[node]:
                 # Otherwise, the commands after a test's ``faults.clear()`` would go unnoticed.
                 fault._is_protected = True
@@ -168,6 +184,17 @@ class Run:
             self.recording.add(command, (each for each in possible if _has_effect(each, command)))
         return False
 
+    def _note_later(self, call: Call) -> bool:
+        """Note a command that follows the hit. This is a ``where`` that never matches."""
+        if self.hit is None or len(self._later) > _SHOWN_COMMANDS:
+            return False
+        hit = self.hit.command.call
+        # From the session's server, each call arrives as a new object.
+        is_copy = self.hit.case.fault == "script-flush" and call.error is not None
+        if call is not hit and not (is_copy and not self._later and call.args == hit.args):
+            self._later.append(call)
+        return False
+
     def _is_target(self, node: Target, call: Call) -> bool:
         case = self.case
         assert case is not None
@@ -177,6 +204,7 @@ class Run:
         here = command.case(case.fault)
         is_wanted = self._pairing.is_wanted(command) if self._pairing else here == case
         if not (is_wanted and _is_possible(case.fault, node, command)):
+            self._earlier.append(call)
             return False
         self.hit = Hit(here, command)
         return True

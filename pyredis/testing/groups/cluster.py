@@ -569,12 +569,12 @@ def _close_with_loop(client: Any) -> None:
 
     async def guard_and_initialize(*args: Any, **kwargs: Any) -> Any:
         if not guards:
+            unbind_locks(client, client.nodes_manager)  # The client creates some at first use.
             guards.append(close_at_shutdown())
             await anext(guards[0])
         return await initialize(*args, **kwargs)
 
     client.initialize = guard_and_initialize
-    unbind_locks(client, client.nodes_manager)
 
 
 def _sees_in_role(node: GroupNode, other: GroupNode, ignored_slots: int) -> bool:
