@@ -9,6 +9,7 @@ from pathlib import Path
 
 from pyredis import lab
 from pyredis.base.printing import echo
+from pyredis.base.system.replacing import replace_file
 from pyredis.base.system.text import read_text
 from pyredis.commands.table import command_table
 from pyredis.course.document import Document
@@ -143,6 +144,6 @@ def load_story(path: Path) -> Story:
 def write_file(path: Path, data: bytes) -> None:
     """Write an output file. Raises LabError."""
     try:
-        path.write_bytes(data)
+        replace_file(path, [data], is_synced=False)
     except OSError as error:
         raise LabError(f"cannot write {path}: {error.strerror}") from error
