@@ -215,7 +215,7 @@ class Settings:
     supervised: Supervision = choice("no", change=AT_START)
     pidfile: str = optional(change=AT_START)
     dir: str = special(Directory(), "/", change=PROTECTED, not_loading=True)
-    databases: int = number(16, 1, change=AT_START)
+    databases: int = number(16, 1, 1_000_000, change=AT_START)
     always_show_logo: bool = yes_no(default=False, change=AT_START)
     set_proc_title: bool = yes_no(default=True, change=AT_START)
     proc_title_template: str = special(
@@ -508,7 +508,9 @@ class Settings:
         "-1 is ten times down-after-milliseconds, but at most a minute.",
     )
     startup_guard: bool = yes_no(  # see replication/guard/
-        default=True, note="A primary that has lost data in a restart takes it back from a replica."
+        default=True,
+        note="A start loads the newest data and locks its files; a primary that has lost data "
+        "takes it back from a replica.",
     )
 
     # Raft (pyredis only: see raft/README.md)

@@ -203,13 +203,17 @@ def serve(  # noqa: C901
 
         # Complete its effects.
         if ks.has_feeds and not ks.work_pending:
-            if unit.commands:
-                engine.propagate_raw(session.db.index, unit.take_replacement())
-                start_ns = clock_ns()
-            elif ks.dirty != unit.dirty_at_start:
-                wire = encode_command(argv) if is_pipeline or rest else data
-                engine.propagate_raw(session.db.index, wire)
-                start_ns = clock_ns()
+            try:
+                if unit.commands:
+                    engine.propagate_raw(session.db.index, unit.take_replacement())
+                    start_ns = clock_ns()
+                elif ks.dirty != unit.dirty_at_start:
+                    wire = encode_command(argv) if is_pipeline or rest else data
+                    engine.propagate_raw(session.db.index, wire)
+                    start_ns = clock_ns()
+            except MemoryError:
+                engine.stop_for_unpropagated_write()
+                raise
             unit.dirty_at_start = ks.dirty
         if ks.work_pending or session.tracker is not None:
             general.record_effects(engine, session.db.index, entry, argv)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 from typing import Any
 from unittest.mock import Mock
@@ -470,3 +471,16 @@ def test_no_op_requests_in_a_pipeline_are_not_written() -> None:
         (b"SADD", b"set", b"1"),
         *((b"SETNX", b"k%d" % at, b"%d" % at) for at in range(3)),
     )
+
+
+@pytest.mark.plants_defect
+@pytest.mark.parametrize("write", ["SET a 1", "SET a 1 EX 9", "EVAL redis.call('set','a',1) 0"])
+def test_a_write_that_cannot_be_logged_for_lack_of_memory_stops_the_server(
+    write: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    sim = server()
+    sim(*write.split())  # From now on, it may take the hot path.
+    monkeypatch.setattr(sim.node.aof.feed, "take", Mock(side_effect=MemoryError))
+    with contextlib.suppress(MemoryError):
+        sim.client.send(*write.split())
+    assert (sim.engine.exit_status, sim.client.session.out) == (1, [])

@@ -345,6 +345,8 @@ def tls_context(target: Target) -> ssl.SSLContext:
 def _new_tls_context(target: Target, *contents: bytes) -> ssl.SSLContext:
     """Reading certificates costs more than connecting, so it is repeated only for new contents."""
     context = ssl.create_default_context(cafile=target.ca_file or None)
+    # Python 3.13 sets this flag. It refuses the plain authorities that redis-cli accepts.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     if target.insecure:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import socket
+import ssl
 
 from pyredis.base.system.sockets import tune
+from pyredis.protocol.client.blocking import Target, _new_tls_context
 from pyredis.server.net.listeners import listen_tcp
 
 
@@ -24,3 +26,12 @@ def test_a_keepalive_time_beyond_the_limit_of_the_system_is_no_error():
         tune(sock, 40_000)
         assert sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE)
     tune(sock, 300)  # A closed socket refuses every option.
+
+
+def test_tools_accept_an_authority_that_strict_checking_refuses(monkeypatch):
+    """Python 3.13 checks strictly by default."""
+    context = ssl.create_default_context()
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    monkeypatch.setattr(ssl, "create_default_context", lambda cafile: context)
+    _new_tls_context.__wrapped__(Target(tls=True))
+    assert not context.verify_flags & ssl.VERIFY_X509_STRICT
