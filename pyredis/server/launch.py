@@ -10,9 +10,9 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
-from pyredis.base.shortage import system_failure
 from pyredis.base.system import NAME, UNAVAILABLE_DIRECTIVES, processes
 from pyredis.base.system.files import with_slashes
+from pyredis.base.system.shortage import system_failure
 from pyredis.base.system.text import read_utf8
 from pyredis.base.version import REDIS_VERSION, VERSION
 from pyredis.config.config import Config

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyredis.base.printing import echo
-from pyredis.base.shortage import system_failure
+from pyredis.base.system.shortage import system_failure
 from pyredis.lab.tracebacks import (
     PACKAGES,
     ROOT,

@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from pyredis.base.printing import escaped
-from pyredis.base.shortage import system_failure
 from pyredis.base.starting import importing
 from pyredis.base.system.console import ignore_locale
+from pyredis.base.system.shortage import system_failure
 from pyredis.base.version import VERSION
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.tools.console import ToolError

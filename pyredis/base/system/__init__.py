@@ -16,6 +16,7 @@ unless its docstring names a condition. This package imports nothing else of pyr
 - ``watchdog.py``: kills the processes that a program has started, however that program ends
 - ``limits.py``: limits on the CPU time and memory of a process
 - ``usage.py``: the memory, CPU time and descriptors of this process
+- ``shortage.py``: one line about a lack of memory, threads, descriptors or disk space
 - ``console.py``: encodings, standard output and syslog
 - ``linux.py``: tuning that only Linux offers, and that does nothing elsewhere
 - ``win32.py``: the Windows API calls that the modules above use; private to this package
