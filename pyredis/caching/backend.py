@@ -23,9 +23,10 @@ from redis import exceptions
 from redis.asyncio.cluster import PipelineCommand
 from redis.crc import key_slot
 
+from pyredis.caching.direct import DirectConnections
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.policy import milliseconds
-from pyredis.caching.scripts import PROBE, Script
+from pyredis.caching.scripts import PROBE, READ, Script
 from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Call, Driver, Scheduler, Steps, log
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
@@ -107,6 +108,8 @@ class Backend:
         self._queues = defaultdict[tuple[str, Script], _Queue](_Queue)
         self._lock = threading.RLock()  # the garbage collector may end a caller at any time
         self._quiet_until = 0.0
+        self._direct = DirectConnections(driver, self._pool, timeout / _SLICES)
+        self._is_async = hasattr(client, "__aenter__")
 
     def run(
         self, script: Script, keys: Sequence[bytes], *arguments: object, is_vital: bool = False
@@ -127,6 +130,10 @@ class Backend:
         """
         if len(calls) == 1:
             keys, arguments = calls[0]
+            if script is READ and not (self._is_async or self._outages):
+                command = "EVALSHA", script.digest, len(keys), *keys, *arguments
+                if reply := (yield partial(self._direct.execute, self.node_of(keys[0]), *command)):
+                    return [reply]
             try:
                 return [(yield from self.run(script, keys, *arguments))]
             except UnavailableError as error:
@@ -348,6 +355,7 @@ class Backend:
         state = "refuses the login" if is_login else "is unavailable"
         message = f"Redis {state}: {error}"
         node = self.node_of(key)
+        self._direct.drop(node)
         if _affects_node(error):
             self._last_failures[node] = error
             # Of several threads that fail at once, only the first starts a probe.
@@ -403,6 +411,7 @@ class Backend:
     def close(self) -> None:
         """End the probes, so that all nodes are tried again, and none is skipped from now on."""
         self._probes.close()
+        self._direct.close()
         self._outages.clear()
         self.retry_after = 0
 
@@ -459,8 +468,6 @@ class Backend:
     def _must_wait_in_pool(self, node: str) -> bool:
         """Return whether the client has a blocking pool without a free connection."""
         pool = self._pool(node)
-        if type(pool) is redis.ConnectionPool:  # the usual case; the other tests are slow
-            return False
         if isinstance(pool, redis.asyncio.BlockingConnectionPool):
             return not pool.can_get_connection()
         return isinstance(pool, redis.BlockingConnectionPool) and pool.pool.empty()
