@@ -112,11 +112,14 @@ def _fill_cache(client: Client) -> None:
 
 
 def large_write(side: Side) -> Figures:
-    """Let one write displace most keys of a full cache, and then send INCR."""
+    """Let one write displace a quarter of a full cache, and then send INCR.
+
+    A larger write has to make room at once, or usage would be far above the limit.
+    """
     with new_server(side.server, *_CACHE_OPTIONS) as server, server.connect() as client:
         _fill_cache(client)
         with Bystander(server.target) as bystander:
-            client.call("SETRANGE", "large", _CACHE_BYTES * 3 // 4, "x")
+            client.call("SETRANGE", "large", _CACHE_BYTES // 4, "x")
             next_s = _timed_s(client, "INCR", "counter")
             time.sleep(1)
             waits = bystander.finish()

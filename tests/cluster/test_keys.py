@@ -20,7 +20,7 @@ def test_the_slot_index_matches_the_keyspace() -> None:
     names = [b"{%d}%d" % (n % 7, n) for n in range(300)]
     for name in names[::2]:
         db.put(name, b"x")
-    all_keys(db).scan(0, 10)  # there is an index already when slots are asked for
+    all_keys(db).scan(db.data, 0, 10)  # there is an index already when slots are asked for
     for name in names[:60:2]:
         db.remove(name)
     for _ in range(3000):
@@ -33,7 +33,7 @@ def test_the_slot_index_matches_the_keyspace() -> None:
         all_keys(db).compact(2)
         slot = slot_of(name)
         assert keys.count(db, slot) == sum(slot_of(key) == slot for key in db.data)
-    assert db.data.keys() == set(all_keys(db).scan(0, 10_000)[1])
+    assert db.data.keys() == set(all_keys(db).scan(db.data, 0, 10_000)[1])
     assert keys.slots_of(db) == sum({1 << slot_of(key) for key in db.data})
     assert {slot_of(key) for key in keys.some(db, slot, 5)} <= {slot}
     wanted = 1 << slot | 1 << slot_of(names[0])

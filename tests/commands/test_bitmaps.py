@@ -210,7 +210,9 @@ def test_bitfield_overflow_matches_redis(
                 2**63 - 1}  # fmt: skip
     for operand in sorted(operands):
         if -(2**63) <= operand < 2**63:
-            for operation in ("SET", "INCRBY", "INCRBY"):
+            # In a SET, Redis takes a negative number for a huge one; see test_redis_bugs.py.
+            wraps = kind[0] == "u" and overflow == "SAT" and operand < 0
+            for operation in ("INCRBY" if wraps else "SET", "INCRBY", "INCRBY"):
                 modified(
                     both, "BITFIELD", "k", "OVERFLOW", overflow, operation, kind, 5, operand,
                     operation, kind, "#1", operand, "GET", kind, 5, "GET", "u16", 3,
@@ -228,7 +230,7 @@ def test_bitfield_overflow_matches_redis(
         "SET u8 0 x", "SET u8 x x", "SET z8 x x", "set u8 0 5 get u8 0", "SET u8 0 5 SET u8 0 x",
         "SET i8 0 128 GET i8 0", "GET u8 1000", "SET u8 #3 65 GET u63 20",
         "OVERFLOW FAIL SET u2 0 9", "OVERFLOW FAIL SET u2 500 9", "SET u8 0 102",
-        "OVERFLOW sat SET u8 0 -1 OVERFLOW wrap SET u8 0 -1 OVERFLOW FAIL SET u8 0 -1",
+        "OVERFLOW sat SET u8 0 256 OVERFLOW wrap SET u8 0 -1 OVERFLOW FAIL SET u8 0 -1",
     ],
 )  # fmt: skip
 def test_bitfield_argument_parsing_matches_redis(both: DifferentialClient, words: str) -> None:

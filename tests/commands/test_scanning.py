@@ -21,8 +21,6 @@ LARGEST = 2**64 - 1
         (b"0007", 7),
         (b"5\0x", 5),
         (b"%d" % LARGEST, LARGEST),
-        (b"-05", LARGEST - 4),
-        (b"-%d" % LARGEST, 1),
     ],
 )
 def test_cursors_are_read_as_strtoull_reads_them(
@@ -37,7 +35,7 @@ def test_cursor_may_have_leading_whitespace() -> None:
     assert parse_cursor(b" 1") == parse_cursor(b"\t\n1") == parse_cursor(b"\v +1") == 1
 
 
-@pytest.mark.parametrize("arg", [b"", b"\0", b"-1", b"-%d" % 2**63])
+@pytest.mark.parametrize("arg", [b"", b"\0", b"-1", b"-05", b"-%d" % 2**63, b"-%d" % LARGEST])
 def test_negative_or_empty_cursor_is_rejected(arg: bytes) -> None:
     with pytest.raises(Error, match="ERR invalid cursor"):
         parse_cursor(arg)

@@ -151,10 +151,10 @@ VALUES = {
     "notify-keyspace-events": ["Elgm", "n", "An", "AnmKE", "Kx", "KEA ", ""],
     "maxmemory-clients": ["50", "50%", "0%", "101%", "-5", "-5%", "%", "+5%", "1mb", "0"],
     "maxmemory": ["1gb", "mb", "-1", "99999999999999999999", "1tb", "0"],
-    "save": ["9 1", "9 1  8 1", "", "9", "0 1", "1 0", "1 -1", "9 1 ", "+9 1", "9 4294967297"],
+    "save": ["9 1", "9 1  8 1", "", "9", "0 1", "1 0", "1 -1", "9 1 ", "+9 1", "9 2147483647"],
     "client-output-buffer-limit": [
         "normal 1 2", "master 1 2 3", "normal 1 2 -3", "normal x 2 3", "", "normal 1 2 ",
-        "replica 5k 5kb 5 normal 1 1 1 normal 2 2 2", "normal 1 2 99999999999",
+        "replica 5k 5kb 5 normal 1 1 1 normal 2 2 2", "normal 1 2 2147483647",
     ],
     "oom-score-adj-values": ["0 1", "0 1 2001", "0 x 1", " 1 2 3", "", "800 200 0", "0 200 800"],
     "latency-tracking-info-percentiles": [

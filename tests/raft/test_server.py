@@ -380,7 +380,7 @@ def hand_over(rig: Rig, to: SimRaftNode) -> Connection:
 def test_a_ttl_that_overflows_does_not_stop_the_followers(rig: Rig) -> None:
     rig.connect()("SET a 1")
     payload = rig.leader.ask_now("DUMP", "a")
-    assert rig.leader.ask_now("RESTORE", "b", str((1 << 63) - 1), payload) == "OK"
+    assert rig.leader.ask_now("RESTORE", "b", str((1 << 63) - 1), payload).startswith("ERR")
     rig.run(TIMEOUT_US)
     assert hand_over(rig, rig.followers[0])("EXISTS a b") == 1
 

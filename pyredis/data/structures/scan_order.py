@@ -18,7 +18,7 @@ with that count, so that every scan ends.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections.abc import Callable, Collection
 from typing import Final
 
@@ -38,7 +38,7 @@ _BUCKET_BYTES: Final = 240  # a list with its spare room
 class ScanOrder:
     """The keys of a collection, grouped by their hash values."""
 
-    __slots__ = ("_buckets", "_shift", "_unhashed", "_writes_left", "hash_of")
+    __slots__ = ("_buckets", "_has_deleted", "_shift", "_unhashed", "_writes_left", "hash_of")
 
     def __init__(self, keys: Collection[bytes], hash_of: ScanHash) -> None:
         """Take note of the keys. O(n), but without hashing them."""
@@ -47,6 +47,7 @@ class ScanOrder:
         self._shift = _HASH_BITS - bits
         self._buckets: list[list[bytes]] = [[] for _ in range(1 << bits)]
         self._unhashed = list(keys)
+        self._has_deleted = False
         self._writes_left = len(keys) + _SLACK  # until the owner should drop this object
 
     @property
@@ -62,6 +63,7 @@ class ScanOrder:
 
     def discard(self, key: bytes) -> bool:
         """Count a deleted key, and return whether this object is still worth keeping. O(1)."""
+        self._has_deleted = True
         self._writes_left -= 1 + len(key) // _BYTES_PER_WRITE
         return self._writes_left > 0
 
@@ -78,14 +80,19 @@ class ScanOrder:
         stop = min(len(self._buckets), first + count * _BUCKETS_PER_COUNT)
         page: list[bytes] = []
         for at in range(first, stop):
-            distinct = dict.fromkeys(self._buckets[at])  # A key may have been added again.
-            bucket = self._buckets[at] = sorted(filter(live.__contains__, distinct), key=hash_of)
-            page += bucket[bisect_left(bucket, start, key=hash_of) :] if at == first else bucket
-            if len(page) > count:
+            bucket = self._buckets[at]
+            if self._has_deleted:  # Such a key may also have been added again.
+                bucket = self._buckets[at] = [key for key in dict.fromkeys(bucket) if key in live]
+            if at == first:
+                bucket = [key for key in bucket if hash_of(key) >= start]
+            room = max(0, count - len(page))
+            if len(bucket) > room:
+                bucket.sort(key=hash_of)
                 # No cursor can separate keys with the same hash value.
-                end = bisect_right(page, hash_of(page[count - 1]), count, key=hash_of)
-                if end < len(page):
-                    return hash_of(page[end]), page[:end]
+                end = bisect_right(bucket, hash_of(bucket[room - 1]), key=hash_of) if room else 0
+                if end < len(bucket):
+                    return hash_of(bucket[end]), page + bucket[:end]
+            page += bucket
         return (stop << self._shift if stop < len(self._buckets) else 0), page
 
     def _sort_in(self, count: int) -> None:
