@@ -168,7 +168,7 @@ def read(cluster: Cluster, text: str) -> None:
 def _read_vars(cluster: Cluster, words: list[str]) -> tuple[int, int]:
     """Load the ``vars`` line, and return ``(currentEpoch, lastVoteEpoch)``."""
     values = dict(zip(words[1::2], words[2::2], strict=False))
-    cluster.transit_slots = slots.parse(values.get("transitSlots", "").replace(",", " "))
+    cluster.begin_transit(slots.parse(values.get("transitSlots", "").replace(",", " ")))
     return (
         _number(values.get("currentEpoch", "0"), _EPOCH_MAX),
         _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX),

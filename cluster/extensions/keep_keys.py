@@ -17,6 +17,8 @@ resharding that claim can be early, late or second-hand, and the keys exist nowh
    It leaves such slots out.
 5. A primary finds keys of another node's slot in its files. The slot is unconfirmed, as in case 3:
    the keys may be older than a finished move, so they go as soon as the owner claims it.
+
+Also, the target of an atomic move waits for its replicas (``migration/target.py``).
 """
 
 from __future__ import annotations

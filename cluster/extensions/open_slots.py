@@ -131,7 +131,7 @@ class OpenSlots(Extension):
         if lost and cluster.myself.is_replica:
             self._lost |= lost
             self._lost_ms = cluster.now_ms
-            cluster.transit_slots |= lost
+            cluster.begin_transit(lost)
         elif lost:
             # The source missed the end of the migration, and has taken a newer epoch for another
             # reason. The keys here are the only copy, and its ASK redirections lead to them.
@@ -151,6 +151,5 @@ class OpenSlots(Extension):
         has_noticed = (primary.last_message_ms or 0) >= self._lost_ms + DELETION_MS
         # A primary with offset 0 has restarted empty, so it has sent us no deletions.
         if has_noticed and cluster.server.offset() >= primary.offset > 0:
-            cluster.transit_slots &= ~self._lost
+            cluster.end_transit(self._lost)
             self._lost = 0
-            cluster.save()

@@ -26,7 +26,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages
-from pyredis.cluster.model.slots import parse, without
+from pyredis.cluster.model.slots import ALL, parse, without
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def find_unfit_replica(cluster: Cluster) -> KnownNode | None:
 
 def on_snapshot(cluster: Cluster, aux: Mapping[bytes, bytes]) -> None:
     """Take the primary's task, if any, from the auxiliary fields of its snapshot."""
-    cluster.set_transit(0)
+    cluster.end_transit(ALL)
     if report := aux.get(AUX_FIELD.encode()):
         try:
             on_report(cluster, report)
@@ -76,14 +76,15 @@ def on_report(cluster: Cluster, report: bytes) -> None:
         stay_here = state == ("completed" if operation == "import" else "failed")
         # An empty slot may be left out of TRIMSLOTS, and may later be imported key by key.
         doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()
-    cluster.set_transit(without(cluster.transit_slots, slots) | doubtful)
+    cluster.end_transit(without(slots, doubtful))
+    cluster.begin_transit(doubtful)
     cluster.trimmed_slots = without(cluster.trimmed_slots, slots)  # They may be coming back.
 
 
 def on_trimmed(cluster: Cluster, trimmed: int) -> None:
     """Note that our primary has deleted its keys of the slots ``trimmed``."""
     primary = cluster.myself.shard
-    cluster.set_transit(without(cluster.transit_slots, trimmed))
+    cluster.end_transit(trimmed)
     if given_away := trimmed & primary.slots:
         primary.released |= given_away  # If it does own them again, its next message corrects this.
         cluster.trimmed_slots |= given_away

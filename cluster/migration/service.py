@@ -41,7 +41,7 @@ from pyredis.protocol.resp import Error
 from pyredis.replication.incoming_stream import BrokenStreamError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from pyredis.base.interfaces.machine import Event
     from pyredis.cluster.server.service import Service
@@ -114,7 +114,8 @@ class Migrations(StateMachineComponent):
     def begin_import(self, moving: int) -> Task:
         """Create the task for CLUSTER MIGRATION IMPORT. Raises Error, and then changes nothing."""
         task_id = self.cluster.new_id()
-        task = Target(self.cluster, task_id, moving, self._link_numbers, self._may_begin_attempt)
+        queries = self._may_begin_attempt, self._watch_replicas
+        task = Target(self.cluster, task_id, moving, self._link_numbers, *queries)
         self._replace_task(task, "ERR another ASM task is already in progress")
         self._trim(moving)  # Any keys that we have in these slots are outdated.
         return task
@@ -122,6 +123,19 @@ class Migrations(StateMachineComponent):
     def _may_begin_attempt(self) -> bool:
         assert self.task is not None
         return not self.engine.pause.active and not self.trimmer.slots & self.task.slots
+
+    def _watch_replicas(self) -> Callable[[], bool]:
+        """Return a test of whether the connected replicas have the stream up to this moment."""
+        replication = self._node.replication
+        offset, attached = replication.history.offset, replication.primary.replicas
+        if attached:
+            replication.request_acks()
+
+        def is_replicated() -> bool:
+            followers = sum(not (each.uses_sync or each.rdb_only) for each in attached.values())
+            return replication.primary.acks.count_acked(offset) >= followers
+
+        return is_replicated
 
     def begin_export(self, session: Session, task_id: str, moving: int) -> None:
         """Begin an attempt for CLUSTER SYNCSLOTS SYNC. Raises Error, and then changes nothing."""
@@ -172,7 +186,7 @@ class Migrations(StateMachineComponent):
         self.cancel("FLUSHALL or FLUSHDB")  # The other node would keep the keys that it has.
         self.trimmer.cancel()
         if self.engine.role == "replica" and not self.engine.loading:
-            self.cluster.set_transit(0)  # No TRIMSLOTS follows for keys that are gone already.
+            self.cluster.end_transit(slots.ALL)  # No TRIMSLOTS follows for keys that are gone.
             self._hide()
 
     def _archive(self, task: Task) -> None:
@@ -181,7 +195,7 @@ class Migrations(StateMachineComponent):
             # With ``keep-keys``, a source that has only heard of the claim does not trim yet. A
             # restart must not take its keys for the rest of a move key by key.
             given_away = slots.without(task.slots, self.cluster.myself.shard.slots)
-            self.cluster.set_transit(self.cluster.transit_slots | given_away)
+            self.cluster.begin_transit(given_away)
         self.task = None
         self.ended.appendleft(task)
         while len(self.ended) > self.engine.config.cluster_slot_migration_max_archived_tasks:
@@ -358,7 +372,7 @@ class Migrations(StateMachineComponent):
     def _trim(self, unwanted: int) -> None:
         if not self.cluster.myself.is_replica:
             # If we crash, the next start must know that these keys are only a copy.
-            self.cluster.set_transit(self.cluster.transit_slots | unwanted)
+            self.cluster.begin_transit(unwanted)
             self.trimmer.schedule(unwanted)
 
     def _hide(self) -> None:

@@ -89,6 +89,7 @@ class Source(Task):
         self._snapshot_ms = 0  # when it started
         self._catch_up_by_ms = NEVER  # when to give up on a target that does not catch up
         self._paused_ms = 0  # when the handoff began
+        self._pause_deadline_ms = NEVER  # when the pause ends, unless the target advances
         self._lag_bytes = 0  # the smallest lag of the target since then
 
     def deadline(self) -> int | None:
@@ -98,7 +99,7 @@ class Source(Task):
         if self.state is State.WAIT_BGSAVE_START:
             return self._poll_ms
         if self.state in _PAUSED:
-            return self._last_io_ms + self.settings.cluster_slot_migration_write_pause_timeout
+            return self._pause_deadline_ms
         return min(self._timeout_at_ms(), self._catch_up_by_ms)
 
     def step(self, now_ms: int, event: Event) -> list[Outcome]:
@@ -113,7 +114,9 @@ class Source(Task):
         if self.state is State.WAIT_BGSAVE_START:
             self._poll_ms = now_ms + CHILD_POLL_MS
             self._out.append(StartSnapshot())
-        elif self.state in _PAUSED:
+        elif self.state is State.HANDOFF:
+            self._fail(now_ms, "Write pause timeout: the target does not apply the last writes")
+        elif self.state is State.STREAM_EOF:
             self._fail(now_ms, "Write pause timeout: the target has not claimed the slots")
         elif now_ms >= self._catch_up_by_ms:
             self._fail(now_ms, "Sync buffer drain timeout: the target does not catch up")
@@ -175,7 +178,7 @@ class Source(Task):
             self._out.append(HandoffStarted(*self._identity(), lag_bytes, lag_max_bytes))
             self._set_state(State.HANDOFF)
             self._paused_ms = now_ms
-            self._lag_bytes = lag_bytes
+            self._note_progress(now_ms, lag_bytes)
             self._pause_writes()
         elif self._catch_up_by_ms == NEVER:
             # The target has emptied its buffer, but clients may write faster than it follows.
@@ -190,10 +193,13 @@ class Source(Task):
         # Only a smaller lag restarts the timeout, and none does once the lag has reached 0.
         # So no sequence of ACKs can hold the pause for ever.
         if lag_bytes < self._lag_bytes:
-            self._lag_bytes = lag_bytes
-            self._last_io_ms = now_ms
+            self._note_progress(now_ms, lag_bytes)
         if lag_bytes <= 0:
             self._end_stream()
+
+    def _note_progress(self, now_ms: int, lag_bytes: int) -> None:
+        self._lag_bytes = lag_bytes
+        self._pause_deadline_ms = now_ms + self.settings.cluster_slot_migration_write_pause_timeout
 
     def _end_stream(self) -> None:
         # From now on, the target may claim the slots.

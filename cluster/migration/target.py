@@ -25,8 +25,10 @@ cluster's internal secret. Below, the words in capitals are subcommands of CLUST
 After a failure the target deletes its copy, and starts again with whichever node owns the slots by
 then. So a task survives a failover of the source. It does not survive one of the target.
 
-The target claims the slots without waiting for its replicas, and the source then deletes its keys.
-If the target fails before a replica has them, even keys that were written long ago are lost.
+In Redis the target claims the slots without waiting for its replicas, and the source then deletes
+its keys. If the target fails before a replica has them, even old keys are lost. With ``keep-keys``,
+step 4 therefore lasts until the connected replicas have the snapshot and the buffer. The source
+serves the slots meanwhile.
 
 Redis: ``asmSyncWithSource``. Differs from Redis: a command that fails here fails the attempt, so a
 value that this node cannot store is not lost. An attempt also fails if its source has been
@@ -110,11 +112,13 @@ class Target(Task):
         moving: int,
         link_numbers: Iterator[int],
         is_ready: Callable[[], bool],
+        watch_replicas: Callable[[], Callable[[], bool]],
     ) -> None:
         """Create the task. Raises Error if this node cannot import the slots ``moving``.
 
         ``is_ready`` returns whether an attempt may begin: no pause is active, and the keys that
         this node had in the slots are gone. ``link_numbers`` never yields a number twice.
+        ``watch_replicas`` returns a test of whether the replicas have all that we have now.
         """
         source = find_source(cluster, moving)
         if source is cluster.myself:
@@ -122,6 +126,7 @@ class Target(Task):
         super().__init__(cluster, task_id, moving, source.id, cluster.myself.id)
         self._link_numbers = link_numbers
         self._is_ready = is_ready
+        self._watch_replicas = watch_replicas
         self._due_ms = 0  # when to retry, or to send the next ACK
         self._reset_attempt()
 
@@ -133,6 +138,7 @@ class Target(Task):
         self._is_held = False  # the main channel is not being read
         self._applied_bytes = 0  # of the writes on the main channel
         self._acked_bytes = 0
+        self._is_replicated: Callable[[], bool] | None = None  # while we wait for the replicas
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due, or None if no timer runs."""
@@ -143,6 +149,8 @@ class Target(Task):
             return _AT_ONCE  # Each tick applies one piece, so clients are served in between.
         if state in (State.FAILED, State.SEND_SYNCSLOTS):
             return self._due_ms
+        if self._is_replicated is not None and self._is_replicated():
+            return _AT_ONCE
         if state is State.WAIT_STREAM_EOF:
             return min(self._due_ms, self._timeout_at_ms())
         return self._timeout_at_ms()
@@ -223,11 +231,13 @@ class Target(Task):
             self._send_sync(now_ms)
         elif self._is_applying():
             self._apply_next_piece(now_ms)
-        elif now_ms >= self._timeout_at_ms():
+        elif now_ms < self._timeout_at_ms():
+            self._send_ack(now_ms)
+        elif self._is_replicated is not None and not self._is_replicated():
+            self._fail(now_ms, "A replica of the target has not received the keys in time")
+        else:
             channel = Channel.SNAPSHOT if state in _AWAITING_SNAPSHOT else Channel.MAIN
             self._fail(now_ms, f"{channel.value} - Connection timeout")
-        else:
-            self._send_ack(now_ms)
 
     # Steps 1 and 2: the handshakes
 
@@ -346,6 +356,8 @@ class Target(Task):
             self._out.append(Apply(Channel.MAIN, piece))
         else:
             self._set_state(State.WAIT_STREAM_EOF)
+            if "keep-keys" in self.settings.ha_extensions:
+                self._is_replicated = self._watch_replicas()
             self._resume()
             self._send_ack(now_ms)
 
@@ -362,7 +374,11 @@ class Target(Task):
             self._send_ack(now_ms)
 
     def _send_ack(self, now_ms: int) -> None:
-        self._send(Channel.MAIN, b"ACK", self.state.value.encode(), b"%d" % self._applied_bytes)
+        if self._is_replicated is not None and self._is_replicated():
+            self._is_replicated = None
+        # The source begins the handoff only when we report WAIT_STREAM_EOF.
+        state = self.state if self._is_replicated is None else State.STREAMING_BUFFER
+        self._send(Channel.MAIN, b"ACK", state.value.encode(), b"%d" % self._applied_bytes)
         self._acked_bytes = self._applied_bytes
         self._due_ms = now_ms + ACK_PERIOD_MS
 

@@ -248,10 +248,16 @@ class Cluster:
             # After a partial resync we still have these keys, until our new primary trims them.
             self.transit_slots &= self.server.slots_with_keys() & ~self.myself.shard.slots
 
-    def set_transit(self, slots: int) -> None:
-        """Change ``transit_slots``. The keys survive a restart, and so must this record."""
-        if slots != self.transit_slots:
-            self.transit_slots = slots
+    def begin_transit(self, slots: int) -> None:
+        """Note that our keys in ``slots`` may be only a copy. Like them, the note is durable."""
+        if slots & ~self.transit_slots:
+            self.transit_slots |= slots
+            self.save(is_urgent=True)
+
+    def end_transit(self, slots: int) -> None:
+        """Note that we have no mere copy of ``slots``: the keys are gone, or are the real ones."""
+        if slots & self.transit_slots:
+            self.transit_slots &= ~slots
             self.save(is_urgent=True)
 
     def drop_transit_keys(self) -> None:

@@ -25,6 +25,7 @@ from pyredis.cluster.model.bus import Link
 from pyredis.cluster.model.events import RoleChanged, RoleReason
 from pyredis.cluster.model.messages import Header, Message, PingExtension
 from pyredis.cluster.model.nodes import Handshake, KnownNode, Peer
+from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import epochs
 
@@ -238,7 +239,7 @@ def leave_shard(cluster: Cluster) -> None:
     myself.is_replica = False
     myself.primary = myself.former_primary = None
     myself.shard_id = cluster.new_id()
-    cluster.transit_slots = 0
+    cluster.end_transit(ALL)
     cluster.role_changed(StopReplicating())
     cluster.actions.append(DropData())
     cluster.emit(RoleChanged(None, RoleReason.COMMAND))
@@ -258,7 +259,7 @@ def reset(cluster: Cluster, *, is_hard: bool) -> None:
         if node is not myself:
             remove(cluster, node)
     cluster.assign(myself.slots, None)
-    cluster.transit_slots = 0
+    cluster.end_transit(ALL)
     cluster.manual_failover.end(cluster)
     cluster.forgotten.clear()
     myself.had_replicas = False

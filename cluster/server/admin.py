@@ -193,7 +193,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
             raise Error(f"ERR I'm already the owner of hash slot {slot}")
         cluster.importing[slot] = _migration_peer(cluster, arguments[0])
         # The keys that arrive from now on are no mere copy.
-        cluster.set_transit(slots.without(cluster.transit_slots, 1 << slot))
+        cluster.end_transit(1 << slot)
     elif word == b"NODE" and len(arguments) == 1:
         _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
     else:

@@ -28,7 +28,8 @@ HANDSHAKE = (
 
 def target_after(steps: int, **settings: Any) -> Target:
     """Return a target that has seen so many events of the handshake."""
-    task = Target(Rig("primary_b", **settings).cluster, TASK_ID, SLOT_0, count(MAIN), lambda: True)
+    cluster = Rig("primary_b", **settings).cluster
+    task = Target(cluster, TASK_ID, SLOT_0, count(MAIN), lambda: True, lambda: lambda: True)
     for event in HANDSHAKE[:steps]:
         task.step(0, event)
     return task

@@ -214,3 +214,22 @@ def test_an_import_does_not_begin_during_a_pause_although_nothing_is_left_to_tri
     shards.move()
     node("CLUSTER", "ADDSLOTS", 7)  # This finishes all trimming.
     assert node.state == "none"
+
+
+@pytest.mark.parametrize(
+    ("extensions", "state"), [("none", "completed"), ("keep-keys", "send-stream")]
+)
+def test_the_source_keeps_its_slots_until_the_replica_of_the_target_has_their_keys(
+    extensions: str, state: str
+) -> None:
+    shards = Shards(replicas=True, ha_extensions=extensions)
+    names = shards.fill()
+    (wire,) = (each for each in shards.wires if each.opener is shards.target_replica)
+    wire.room = 0
+    shards.move()
+    shards.wait(1000)
+    assert shards.source.state == state
+    assert not shards.source.engine.pause.active
+    wire.room = None
+    shards.settle()
+    assert (shards.source.state, shards.target_replica.stored) == ("completed", names)

@@ -240,7 +240,7 @@ def test_a_source_must_not_keep_the_keys_of_an_old_snapshot(
     crash: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     assert run(OLD_SNAPSHOT + crash).succeeded
-    monkeypatch.setattr(Cluster, "set_transit", lambda cluster, slots: None)
+    monkeypatch.setattr(Cluster, "begin_transit", lambda cluster, slots: None)
     monkeypatch.setattr(KeepKeys, "on_loaded", lambda extension, foreign: 0)
     assert "a1 keeps ledger:" in violation(run(OLD_SNAPSHOT + crash), "trimmed")
 

@@ -14,6 +14,7 @@ ROOT = Path(cluster.__file__).parent
 WRITERS = {
     "rules/epochs.py": "current_epoch config_epoch last_vote_epoch voted_for",
     "model/table.py": "slots owners owned holders",
+    "model/view.py": "transit_slots",
     "rules/health.py": "health",
     "rules/votes.py": "voted_ms",
     "rules/availability.py": "is_ok",

@@ -234,6 +234,27 @@ def test_a_task_that_keeps_failing_is_canceled(
     assert has_all_keys(moving.source)
 
 
+@pytest.mark.parametrize("way", [(), ("--key-by-key",)])
+def test_no_slot_moves_to_a_primary_whose_replica_is_not_in_sync(
+    replicated: Moving, way: tuple[str, ...], capsys: Capture
+) -> None:
+    replica = replicated.cluster.shards[1].replica
+    replica_id = replica.call("CLUSTER", "MYID").decode()
+    replica.call("CONFIG", "SET", "masterauth", "wrong")
+    replica.call("CLIENT", "KILL", "TYPE", "master")
+    assert replicated.reshard("--timeout", "1", *way) == 1
+    assert f"{replica.target.name} has not synchronized" in capsys.readouterr().err
+    replica.kill()
+    assert replicated.reshard(*way) == 1
+    problem, _, cure = capsys.readouterr().err.strip().partition(": pyredis ")
+    assert "does not answer" in problem
+    assert replica_id in cure
+    assert has_all_keys(replicated.source)
+    assert main([*cure.split(), "--yes"], "pyredis") == 0
+    assert replicated.reshard(*way) == 0
+    assert has_all_keys(replicated.target)
+
+
 def test_a_move_outlasts_a_failover_of_its_source(replicated: Moving, capsys: Capture) -> None:
     shard = replicated.cluster.shards[0]
 

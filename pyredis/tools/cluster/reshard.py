@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import contextlib
 import sys
+import time
 from collections import deque
 from collections.abc import Iterator, Sequence
 from itertools import islice
@@ -25,6 +26,7 @@ from pyredis.tools.cluster import atomic
 from pyredis.tools.cluster.inspector import Inspector, repair
 from pyredis.tools.cluster.joining import wait_for
 from pyredis.tools.cluster.open_slots import migration
+from pyredis.tools.cluster.replicas import require_synced
 from pyredis.tools.cluster.tasks import Stuck, Task, is_trimming
 from pyredis.tools.cluster.views import disputed, uncovered
 from pyredis.tools.console import ToolError, confirm, format_table
@@ -32,6 +34,7 @@ from pyredis.tools.login import as_arguments, password_reminder
 
 _REPORT_SLOTS = 500  # slots between two lines of progress
 _REPAIR_TIMEOUT_S = 60
+_RECHECK_S = 1.0  # how often a move key by key checks the target's replicas
 
 
 class Request(NamedTuple):
@@ -113,6 +116,8 @@ def reshard(entry: Target, request: Request, timeout_s: float, *, yes: bool) -> 
         if not moves:
             print("There is nothing to move.")
             return 0
+        for target in {move.target.id: move.target for move in moves}.values():
+            require_synced(inspector, target, timeout_s)
         rows = [(describe(move.slots), move.source.address, move.target.address) for move in moves]
         print(format_table([("slots", "from", "to"), *rows], "<<<"))
         if not request.is_key_by_key:
@@ -235,11 +240,12 @@ def _perform(
             move = _with_current_nodes(inspector, planned)
             _wait_for_trimming(inspector, (move.source, move.target), timeout_s)
             if is_key_by_key or _obstacle(inspector, move):
-                for _ in _move_key_by_key(inspector, move):
+                for _ in _move_key_by_key(inspector, move, timeout_s):
                     done += 1
                     if done % _REPORT_SLOTS == 0:
                         print(f"{done} of {total} slots", flush=True)
             else:
+                require_synced(inspector, move.target, timeout_s)
                 task = atomic.migrate(inspector, move.source, move.target, move.slots, timeout_s)
                 done += move.slots.bit_count()
                 _conclude(inspector, task, timeout_s)
@@ -264,10 +270,14 @@ def _with_current_nodes(inspector: Inspector, move: Move) -> Move:
     return move._replace(source=source)
 
 
-def _move_key_by_key(inspector: Inspector, move: Move) -> Iterator[int]:
+def _move_key_by_key(inspector: Inspector, move: Move, timeout_s: float) -> Iterator[int]:
     """Move one slot after the other, and yield each when it has arrived."""
     primaries = _primaries(inspector)
+    recheck_s = time.monotonic()
     for slot in members(move.slots):
+        if time.monotonic() >= recheck_s:
+            require_synced(inspector, move.target, timeout_s)
+            recheck_s = time.monotonic() + _RECHECK_S
         for step in migration(slot, move.source, move.target, primaries):
             inspector.perform(step)
         yield slot
