@@ -90,6 +90,8 @@ class Machine:
         cluster.now_ms = self._cron_ms = now_ms
         cluster.writable_ms = now_ms + availability.START_MS
         configuration.resume(cluster)
+        for extension in cluster.extensions:
+            extension.on_start()
         self._run_timers()
         return self.finish()
 

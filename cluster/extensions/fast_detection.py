@@ -40,6 +40,15 @@ class FastDetection(Extension):
         self._polled_ms = 0  # when the witnesses were last asked
         self._had_voters = bool(cluster.voters())
 
+    def on_start(self) -> None:
+        """Let the first PONG clear a FAIL flag from ``nodes.conf``, which may be of any age.
+
+        Redis keeps it for two node timeouts. The node refuses clients meanwhile, and a replica
+        spends an election on a healthy primary.
+        """
+        for node in self.cluster.fail_nodes:
+            node.health_since_ms -= health.fail_hold_ms(self.cluster) + 1
+
     def on_link_lost(self, link: Link, node: KnownNode) -> None:
         """Count the loss of the link as an unanswered ping."""
         if node.ping_pending_since_ms is None and self.cluster.node_timeout_ms >= TIMEOUT_MIN_MS:

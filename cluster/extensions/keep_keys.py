@@ -43,6 +43,7 @@ class KeepKeys(Extension):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE
+        self.conceded = 0  # the imported slots that their source has won back after the timeout
         self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
         self._slots = 0  # our slots when we last looked, in order to notice a change
         self._released = 0  # the slots that our primary has released
@@ -67,6 +68,7 @@ class KeepKeys(Extension):
         self._sources.pop(slot, None)
         bitmap = 1 << slot
         self._imported[source] = self._just_imported(source) | bitmap, self.cluster.now_ms
+        self.conceded &= ~bitmap
         self._unannounced &= ~bitmap
         self._unannounced |= slots.without(bitmap, self._last_claims.get(source, 0))
 
@@ -90,12 +92,21 @@ class KeepKeys(Extension):
         if config_epoch > own_epoch and contested:
             if epochs.bump(self.cluster):
                 self.cluster.must_announce = True
+        elif config_epoch > own_epoch and claimant in self._imported:
+            self._concede(claimant, claimed & self._imported[claimant][0])
         elif config_epoch < own_epoch and claimant in self._imported:
             # What it has released cannot come back in a delayed header now. A later claim is
             # deliberate, and outbidding it would make both nodes raise their epochs in turn. But a
             # header that lacks an unannounced slot may be from before the source got that slot.
             imported, at_ms = self._imported[claimant]
             self._imported[claimant] = imported & (claimed | self._unannounced), at_ms
+
+    def _concede(self, source: KnownNode, wanted: int) -> None:
+        cluster = self.cluster
+        if late := wanted & cluster.myself.slots & ~slots.of(cluster.migrating):
+            self.conceded |= late
+            text = slots.describe(late)
+            cluster.log("warning", f"{source.id} claims slots {text} again, too late to outbid it")
 
     def on_loss(self, claimant: KnownNode, lost: int, *, is_first_hand: bool) -> int:
         """Cases 1 and 3: return the slots whose keys may go now, including confirmed ones."""

@@ -28,6 +28,9 @@ class Extension:
 
     # Called around the rules (machine.py, view.py)
 
+    def on_start(self) -> None:
+        """Act once, when the node starts with the view from ``nodes.conf``."""
+
     def advance(self) -> int:
         """Act before the rules run, at each cron and after each change. Return a deadline."""
         return NEVER

@@ -262,7 +262,8 @@ def slot_stats(ctx: ClusterContext, *arguments: bytes) -> Reply:
 @command("CLUSTER WHY", arity=2, flags="stale loading", since="7.4.0", complexity="O(N)")
 def why(ctx: ClusterContext) -> Reply:
     """Explains what keeps a failover from happening, and what the cluster would survive."""
-    found: dict[bytes, object] = _perform(ctx, explain.why)
+    found: Reply = _perform(ctx, explain.why)
+    assert isinstance(found, dict)
     if refusal := ctx.node.service.authenticator.recent_refusal():
         found[b"bus"] = refusal.encode()
     return found

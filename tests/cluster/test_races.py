@@ -394,3 +394,23 @@ def test_the_startup_guard_holds_no_empty_shard_after_a_full_stop(extensions: st
         end 7s
     """
     run(text + "".join(f"at 4s kill {name}\nat 4500ms start {name}\n" for name in names))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("extensions", "requests"), [("none", 1), ("fast-detection", 0)])
+def test_a_saved_fail_flag_makes_only_redis_request_votes_against_a_healthy_primary(
+    extensions: str, requests: int
+) -> None:
+    text = f"""
+        set ha-extensions {extensions}
+        config a2: cluster-replica-validity-factor 0
+        at 3s a2: CONFIG SET cluster-replica-no-failover yes
+        at 3s pause a1
+        at 6500ms a2: CLUSTER SAVECONFIG
+        at 6600ms kill a2
+        at 6700ms resume a1
+        at 14s start a2
+        end 17s
+    """
+    decisions = run(text).nodes["a2"].decisions
+    assert sum(type(each).__name__ == "ElectionStarted" for _, each in decisions) == requests

@@ -206,7 +206,7 @@ def test_a_node_that_cannot_save_its_vote_exits_without_sending_it() -> None:
 
 
 def test_a_saved_fail_flag_is_kept_for_two_timeouts_from_the_start() -> None:
-    node = Node("primary_c")
+    node = Node("primary_c", ha_extensions="none")
     node.primary_b.declare_failed(node.primary_a)
     node("CLUSTER", "SAVECONFIG")
     node.primary_a.is_silent = False
@@ -215,6 +215,17 @@ def test_a_saved_fail_flag_is_kept_for_two_timeouts_from_the_start() -> None:
     assert node.flagged("fail") == [node.primary_a]
     node.wait(NODE_TIMEOUT_MS)
     assert node.flagged("fail") == []
+
+
+@pytest.mark.parametrize("is_back", [True, False])
+def test_with_fast_detection_the_first_answer_clears_a_saved_fail_flag(is_back: bool) -> None:
+    node = Node("primary_c")
+    node.primary_b.declare_failed(node.primary_a)
+    node("CLUSTER", "SAVECONFIG")
+    node.primary_a.is_silent = not is_back
+    node.restart()
+    node.wait(START_DELAY_MS)
+    assert node.info("cluster_state") == ("ok" if is_back else "fail")
 
 
 @pytest.mark.parametrize(("waited_ms", "reply"), [(START_DELAY_MS - 1, DOWN), (START_DELAY_MS, 1)])

@@ -97,13 +97,6 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
     assert verdict is Verdict.EXPLAINED, text
 
 
-def test_a_loss_that_follows_the_switch_to_the_rules_of_redis_is_explained() -> None:
-    seed = 247461704  # A replica is promoted by force before it has the keys of an import.
-    verdict, text = harm.judge(harm.draw("cluster", seed), seed)
-    assert verdict is Verdict.EXPLAINED
-    assert "the extensions are on only until" in text
-
-
 def test_an_extension_that_lets_another_node_take_a_slot_is_found(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
@@ -136,26 +129,13 @@ def test_the_harm_of_each_client_needs_an_explanation_of_its_own(
 ) -> None:
     # The first run has the extensions, and the second has none. Each shifted run harms one client.
     unserved = chain([{"x", "y"}, set()], ({client} for client in cycle(shifted)))
-    monkeypatch.setattr(harm, "run", lambda *_: Result(set(), set(), set(), next(unserved), 0, ""))
+    monkeypatch.setattr(harm, "run", lambda *_: Result(set(), set(), set(), next(unserved), ""))
     assert harm.judge(pair("at 3s kill a"), seed=1)[0] is verdict
 
 
 @pytest.mark.parametrize(("tick", "moved"), [(19, 19), (20, 25)])
 def test_a_shift_moves_only_the_writes_after_its_first_step(tick: int, moved: int) -> None:
     assert harm._shifted_write(pair(""), Write("w", tick), 3_000_000, 500_000) == Write("w", moved)
-
-
-def test_a_shift_keeps_the_period_of_a_when_statement_between_its_steps() -> None:
-    def move(start_ms: int, heal_ms: int) -> Scenario:
-        return parse_scenario(f"""
-            cluster {{a}} {{b}} {{c}}
-            at {start_ms}ms move 0 to b
-            when a enters handoff from {start_ms}ms until {heal_ms * 1000 - 2}us partition a -> b
-            at {heal_ms}ms heal
-        """)
-
-    assert harm._shifted(move(3000, 4000), 3_000_000, 500_000).triggers == move(3500, 4500).triggers
-    assert harm._shifted(move(3000, 4000), 4_000_000, -1000).triggers == move(3000, 3999).triggers
 
 
 @pytest.mark.parametrize(
@@ -168,22 +148,8 @@ def test_a_tick_without_a_reply_is_lost_only_between_two_lost_ones(
     kept, lost = (
         {Write("w", tick) for tick, each in enumerate(ticks) if each == fate} for fate in "KL"
     )
-    result = Result(kept, lost, kept | lost, unserved=set(), outage_us=0, violation="")
+    result = Result(kept, lost, kept | lost, unserved=set(), violation="")
     assert result.loses(Write("w", 1)) is is_lost
-
-
-def test_the_table_gives_sums() -> None:
-    writes = [Write("w", tick) for tick in range(120)]
-    large = Result(set(), set(writes[:117]), set(writes[110:]), set(), 2_000_000, "")
-    small = Result(set(), set(writes[:3]), set(writes[:1]), set(), 3_000_000, "")
-    assert harm.table_row("x", [large, small]) == "| x | 120 | 8 | 5 |"
-
-
-def test_the_table_counts_the_whole_loss_of_a_switch_just_before_the_load_ends() -> None:
-    """The old primary accepts writes for ten seconds, unless an extension demotes it earlier."""
-    scenario = harm.prolonged(pair("at 8s s: SENTINEL FAILOVER m"))
-    plain, extended = (harm.run(scenario, 1, name) for name in ("none", "early-demotion"))
-    assert len(plain.lost) > 5 * max(10, len(extended.lost))
 
 
 @pytest.mark.ci

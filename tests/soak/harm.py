@@ -2,7 +2,6 @@
 
     python -m tests.soak harm sentinels --seeds 1..500
     python -m tests.soak harm cluster --seeds 7..7 --show      print the scenario instead
-    python -m tests.soak harm cluster --seeds 1..100 --table   the losses and outages with each one
 
 Each client follows every write with a WAIT for all replicas. A seed shows *harm* if, with
 ``ha-extensions all``, a confirmed write is lost that ``none`` keeps, or a group stays down that
@@ -13,10 +12,8 @@ returns just before Redis would have replaced it. Therefore harm is *explained* 
 all of it too when one interval between two faults is longer or shorter. Different faults can hit
 different clients, so the harm of each is explained by itself.
 
-In a cluster, many faults wait for a state of a slot's move. After one failover at another time,
-the two runs therefore meet different faults, and no shift may bring them together again. So a
-cluster's loss is also explained if it still happens when the extensions are switched off while the
-slot is healthy: all nodes name the same owner, and its replicas then confirm a write.
+A cluster's scenario loses the faults that wait for a state of a slot's move. After one failover at
+another time, the two runs would meet different faults. The ordinary campaign has those.
 
 The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
 """
@@ -25,22 +22,18 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from enum import Enum
 from functools import partial
-from itertools import pairwise, product
+from itertools import pairwise
 from typing import Final, NamedTuple
 
-from pyredis.cluster.model.slots import slot_of
-from pyredis.config import ha_extensions
 from pyredis.lab.checks.losses import ledgers, seconds
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.ledger import missing_writes
 from pyredis.lab.clients.load import Load, Wait
-from pyredis.lab.clients.outages import outages
-from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.actions import Action
 from pyredis.lab.scenario.actions.cluster import Repair
@@ -54,7 +47,6 @@ from pyredis.tools.lab.arguments import positive_int, seed_range
 from tests.lab.campaigns import GENERATORS
 from tests.support.scenarios import with_extensions
 
-EXTENSIONS: Final = {"sentinels": ha_extensions.SENTINEL, "cluster": ha_extensions.CLUSTER}
 _FORMED_US: Final = 2 * US_PER_S  # Earlier steps only set a group up.
 _WAIT_MS: Final = 100
 _PATIENCE_S: Final = 60  # how long after its scenario a group may still recover
@@ -63,10 +55,6 @@ _LONG_SHIFTS_MS: Final = (2000, -1000, 12_000, 1000, 4000, -300, -3000, 22_000)
 # The shift of -50 ms is for a group that recovers one write sooner with the extensions.
 # Beyond 12 s, the same is tried after Redis' Sentinels have demoted a replaced primary.
 _SHIFTS_MS: Final = (*_LONG_SHIFTS_MS, -50, *range(50, 1000, 50), *range(12_100, 13_000, 100))
-_SWITCH_OFF: Final = ("CONFIG SET ha-extensions none", "CONFIG REWRITE")
-_OUTAGE_MIN_US: Final = 500 * US_PER_MS  # Any change of timing causes shorter ones.
-# Redis' Sentinels demote a replaced primary after ten seconds, and it loses writes until then.
-_AFTERMATH_US: Final = 15 * US_PER_S
 
 
 def draw(kind: str, seed: int) -> Scenario:
@@ -80,6 +68,11 @@ def draw(kind: str, seed: int) -> Scenario:
     loads = tuple(load._replace(wait=wait, mix=()) for load in scenario.loads)
     config = tuple(line for line in scenario.config if not line.text.startswith("ha-"))
     return replace(scenario, loads=loads, config=config)
+
+
+def _comparable(kind: str, seed: int) -> Scenario:
+    """Return a seed's scenario with only those faults that every run meets at the same time."""
+    return replace(draw(kind, seed), triggers=())
 
 
 # One run
@@ -99,7 +92,6 @@ class Result(NamedTuple):
     lost: set[Write]
     confirmed: set[Write]  # by WAIT, on all replicas
     unserved: set[str]  # the clients whose group or slot stays down
-    outage_us: int  # the total of the client that was worst off
     violation: str  # the first failed check, or ""
 
     def loses(self, write: Write) -> bool:
@@ -149,7 +141,7 @@ def _finish(simulation: Simulation, extensions: str) -> Result:
             break
         simulation.world.run(simulation.world.now_us + US_PER_S)
 
-    kept, lost, confirmed, outages_us = set(), set(), set(), []
+    kept, lost, confirmed = set(), set(), set()
     for client in simulation.clients.values():
         losses = simulation.checkers.findings_of(client).lost
         lost_numbers = {number for loss in losses for number in loss.numbers}
@@ -163,12 +155,9 @@ def _finish(simulation: Simulation, extensions: str) -> Result:
                 kept.add(write)
             if client.ledger.confirmed([number]):
                 confirmed.add(write)
-        gaps = outages(client, outcome.until_us)
-        lengths_us = (gap.end_us - gap.start_us for gap in gaps)
-        outages_us.append(sum(each for each in lengths_us if each >= _OUTAGE_MIN_US))
     unserved = before_repair.unserved or _unserved(simulation)
     violation = "" if outcome.succeeded else f"with {extensions}, at {outcome.violations[0]}"
-    return Result(kept, lost, confirmed, unserved, max(outages_us), violation)
+    return Result(kept, lost, confirmed, unserved, violation)
 
 
 def _stranded(simulation: Simulation, client: SimClient) -> set[int]:
@@ -239,11 +228,6 @@ def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
 
 def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[str]) -> str:
     """Return a change of the scenario with which ``none`` suffers all of this harm, or ""."""
-    if scenario.is_cluster and not unserved:
-        # WAIT confirms this write after the switch, so every replica then has the earlier ones too.
-        off_us = _time_us(scenario, max(lost))
-        if _loses_after_switching_off(scenario, seed, lost, off_us):
-            return f"the extensions are on only until {seconds(off_us)}"
     for from_us, shift_us in _shifts(scenario):
         plain = run(_shifted(scenario, from_us, shift_us), seed, "none")
         # If the fault that loses the writes has moved, it hits those of a later or earlier time.
@@ -252,28 +236,6 @@ def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[
         if not plain.violation and loses_all and unserved <= plain.unserved:
             return f"the steps from {seconds(from_us)} on move by {seconds(shift_us)}"
     return ""
-
-
-def _loses_after_switching_off(
-    scenario: Scenario, seed: int, lost: set[Write], off_us: int
-) -> bool:
-    """Return whether a cluster loses one client's writes without extensions from ``off_us`` on."""
-    with reduced_gc(), Runner().simulation(with_extensions(scenario, "all"), seed) as simulation:
-        simulation.start()
-        simulation.advance(off_us)
-        for name, command in product(simulation.nodes, _SWITCH_OFF):
-            if simulation.ask(name, command.split()) != "OK":
-                return False
-        last = max(lost)
-        slot = slot_of(simulation.clients[last.client].ledger.key)
-        nodes = [each for each in simulation.nodes.values() if isinstance(each, SimClusterNode)]
-        owners = [node.cluster.table.owners[slot] for node in nodes]
-        if len({owner and owner.id for owner in owners}) > 1:
-            return False  # An extension may have caused the conflict in which the writes are lost.
-        plain = _finish(simulation, "none")
-        if any(node.engine.config.ha_extensions for node in nodes if simulation.is_up(node.name)):
-            return False  # An erased node has returned with its first configuration.
-    return not plain.violation and last in plain.confirmed and all(map(plain.loses, lost))
 
 
 def _shifts(scenario: Scenario) -> Iterator[tuple[int, int]]:
@@ -306,23 +268,19 @@ def _time_us(scenario: Scenario, write: Write) -> int:
 
 
 def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:
-    """Return the scenario with the steps from ``from_us`` on moved, and their ``when`` periods."""
+    """Return the scenario with the steps from ``from_us`` on moved."""
 
     def moved(time_us: int) -> int:
-        # A period ends just before the step that undoes its fault, and must stay with that step.
+        # Steps within a millisecond are parts of one fault.
         return time_us + shift_us if time_us > from_us - US_PER_MS else time_us
 
     steps = tuple(replace(step, time_us=moved(step.time_us)) for step in scenario.steps)
-    triggers = tuple(
-        replace(each, start_us=moved(each.start_us), end_us=moved(each.end_us))
-        for each in scenario.triggers
-    )
     end_us = scenario.end_us + max(0, shift_us)
-    return replace(scenario, steps=steps, triggers=triggers, end_us=end_us)
+    return replace(scenario, steps=steps, end_us=end_us)
 
 
 def _judge_seed(kind: str, seed: int) -> tuple[Verdict, str]:
-    return judge(draw(kind, seed), seed)
+    return judge(_comparable(kind, seed), seed)
 
 
 def _search(kind: str, seeds: Sequence[int], jobs: int) -> int:
@@ -336,68 +294,19 @@ def _search(kind: str, seeds: Sequence[int], jobs: int) -> int:
     return int(Verdict.HARMED in counts or Verdict.FAILED in counts)
 
 
-# The table
-
-
-def prolonged(scenario: Scenario) -> Scenario:
-    """Return the scenario with clients that go on writing, so that its last fault shows in full."""
-    loads = tuple(load._replace(end_us=load.end_us + _AFTERMATH_US) for load in scenario.loads)
-    return replace(scenario, loads=loads, end_us=scenario.end_us + _AFTERMATH_US)
-
-
-def table_row(label: str, results: Sequence[Result]) -> str:
-    """Return a row of the table, with the sums over these runs."""
-    lost = sum(len(each.lost) for each in results)
-    confirmed = sum(len(each.lost & each.confirmed) for each in results)
-    outage_s = sum(each.outage_us for each in results) / US_PER_S
-    return f"| {label} | {lost:,} | {confirmed:,} | {outage_s:,.0f} |"
-
-
-def _run_each(kind: str, seed: int) -> dict[str, Result]:
-    """Return the runs of one scenario, by the labels of their rows."""
-    scenario = prolonged(draw(kind, seed))
-    results = {
-        "`none`": run(scenario, seed, "none"),
-        "`none`, with other random numbers": run(scenario, seed + 1, "none"),
-    }
-    for name in (*EXTENSIONS[kind], "all"):
-        results[f"`{name}`"] = run(scenario, seed, name)
-    return results
-
-
-def _print_table(kind: str, seeds: Sequence[int], jobs: int) -> int:
-    rows: dict[str, list[Result]] = defaultdict(list)
-    status = 0
-    for seed, results in zip(seeds, map_seeds(partial(_run_each, kind), seeds, jobs), strict=True):
-        for label, result in results.items():
-            rows[label].append(result)
-            if result.violation:
-                print(f"seed {seed}: {Verdict.FAILED.value}: {label}: {result.violation}")
-                status = 1
-    print("| extensions | lost writes | of those, confirmed by WAIT | seconds without service |")
-    print("|---|--:|--:|--:|")
-    for label, row in rows.items():
-        print(table_row(label, row))
-    return status
-
-
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit status."""
     parser = argparse.ArgumentParser("python -m tests.soak harm", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
-    parser.add_argument("kind", choices=EXTENSIONS)
+    parser.add_argument("kind", choices=("sentinels", "cluster"))
     parser.add_argument("--seeds", type=seed_range, default=range(1, 101), metavar="A..B")
     parser.add_argument("--jobs", type=positive_int, default=1, help="the number of processes")
-    modes = parser.add_mutually_exclusive_group()
-    modes.add_argument("--show", action="store_true", help="only print the scenarios")
-    modes.add_argument("--table", action="store_true", help="compare each extension with none")
+    parser.add_argument("--show", action="store_true", help="only print the scenarios")
     options = parser.parse_args(arguments)
     if options.show:
         for seed in options.seeds:
-            print(render(draw(options.kind, seed)))
+            print(render(_comparable(options.kind, seed)))
         return 0
-    if options.table:
-        return _print_table(options.kind, options.seeds, options.jobs)
     return _search(options.kind, options.seeds, options.jobs)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
+from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.config.ha_extensions import ExtensionName
 from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.cluster.process import SimClusterNode
@@ -33,6 +34,11 @@ class CheckedCluster:
         """The simulated time."""
         return self._run.world.now_us
 
+    @property
+    def delay_max_us(self) -> int:
+        """The longest delay of a message on a route without a fault."""
+        return self._run.network.settings.delay_max_us
+
     def count(self, check: Check) -> None:
         """Record that a check has had something to compare."""
         self._run.checkers.checks_made[check] += 1
@@ -53,6 +59,21 @@ class CheckedCluster:
 def uses(extension: ExtensionName, *nodes: SimClusterNode) -> bool:
     """Return whether all these nodes have an extension in ``ha-extensions``."""
     return all(extension in node.engine.config.ha_extensions for node in nodes)
+
+
+def keep_keys_of(node: SimClusterNode) -> KeepKeys | None:
+    """Return a node's extension ``keep-keys``, or None if it lacks that."""
+    return next((each for each in node.cluster.extensions if isinstance(each, KeepKeys)), None)
+
+
+def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:
+    """Return whether ``cluster-replica-validity-factor`` allows the age of a replica's data."""
+    config = node.engine.config
+    factor = config.cluster_replica_validity_factor
+    ping_period_s = config.repl_ping_replica_period
+    oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * ping_period_s
+    age_ms = node.cluster.server.silence_ms()
+    return not factor or (age_ms is not None and age_ms + after_ms <= oldest_ms)
 
 
 def node_timeout_us(node: SimClusterNode) -> int:

@@ -15,6 +15,8 @@
     agreement      Two primaries that reach each other have different config epochs in 2 T + 2 s.
     moved-write    A replica that takes over during a migration redirects clients to the keys that
                    have left (with ``open-slots``).
+    extension      ``keep-keys`` saves the keys of a slot that is claimed early, and with
+                   ``addresses`` no replica copies another node than its primary.
     handoff        The target of an atomic move claims exactly the keys that the source had.
     trimmed        After an atomic move, whether it completes or not, only the owner keeps keys.
 
@@ -35,14 +37,15 @@ from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.connection import ReplyPosition
 from pyredis.lab.cluster.checked_cluster import (
     CheckedCluster,
+    is_fresh,
 )
 from pyredis.lab.cluster.collision_check import CollisionCheck
 from pyredis.lab.cluster.election_checks import ElectionChecks
+from pyredis.lab.cluster.extension_checks import ExtensionChecks, check_moved_writes
 from pyredis.lab.cluster.failover_time_check import FailoverTimeCheck
 from pyredis.lab.cluster.false_alarm_check import FalseAlarmCheck
 from pyredis.lab.cluster.fencing_checks import MinorityCheck, ReplacedCheck
-from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
-from pyredis.lab.cluster.moved_write_check import check_moved_writes
+from pyredis.lab.cluster.liveness import ClusterLiveness
 from pyredis.lab.cluster.moves.checks import MoveChecks
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
@@ -90,10 +93,12 @@ class ClusterChecks:
         self._failover_time = FailoverTimeCheck(run, self.liveness)
         self._collisions = CollisionCheck(run)
         self._moves = MoveChecks(run)
+        self._extensions = ExtensionChecks(run)
 
         for node in run.nodes.values():
             node.on_change = self._on_change
             node.on_decision = self._during_decision
+            node.around_packet = self._extensions.guarding_open_slots
         for client in run.clients.values():
             client.on_served = self._on_served
         simulation.for_each_step(self._expect_step)
@@ -119,6 +124,7 @@ class ClusterChecks:
         self._world.after(_PERIOD_US, self._check_periodically)
         self._minority.update()
         self._collisions.check()
+        self._extensions.check_sources()
         self.liveness.check()
         if self.liveness.is_settled():
             self._moves.check_trimmed()

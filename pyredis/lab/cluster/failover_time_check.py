@@ -9,6 +9,9 @@
     (1 + rank) s     always                      The replica delays its election.
     4 max(T, 1 s)    always                      It waits this long between two elections. Only the
                                                  part after the primary's failure counts.
+
+With ``fast-detection``, the winner must also have flagged the primary FAIL within the first two
+terms, a few messages and a run of the cron. The election's random delay would hide a late flag.
 """
 
 from __future__ import annotations
@@ -21,17 +24,20 @@ from pyredis.lab.cluster.checked_cluster import (
     SLACK_US,
     CheckedCluster,
     fail_hold_us,
+    is_fresh,
     node_timeout_us,
     ping_interval_us,
     uses,
 )
-from pyredis.lab.cluster.liveness import ClusterLiveness, is_fresh
+from pyredis.lab.cluster.liveness import ClusterLiveness
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import POWER_OFF
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 _DELAY_PER_RANK_MS: Final = 1000
 _RETRY_TIMEOUTS: Final = 4
+_CRON_US: Final = 100 * US_PER_MS
+_HOPS: Final = 4  # the news of the closed link, a PING, its PONG, and FAIL
 
 
 class FailoverTimeCheck:
@@ -64,6 +70,23 @@ class FailoverTimeCheck:
         if spent_us > limit_us:
             detail = f"{seconds(spent_us)} after {old.name} failed (limit: {seconds(limit_us)})"
             self._run.fail("failover-time", f"{new.name} was elected {detail}")
+        if uses("fast-detection", *survivors):
+            self._check_flag(old, new)
+
+    def _check_flag(self, old: SimClusterNode, new: SimClusterNode) -> None:
+        flags_us = [
+            time_us
+            for time_us, event in new.decisions
+            if isinstance(event, events.MarkedFail | events.FailReceived)
+            and event.node_id == old.cluster.myself.id
+        ]
+        spent_us = max(flags_us, default=0) - old.ended_us
+        limit_us = _timed_out_us(old, new) + _HOPS * self._run.delay_max_us + _CRON_US
+        if old.end == POWER_OFF:
+            limit_us += _CRON_US  # Only the cron sends the PING that times out.
+        if spent_us > limit_us:
+            detail = f"{seconds(spent_us)} after it failed (limit: {seconds(limit_us)})"
+            self._run.fail("failover-time", f"{new.name} flagged {old.name} FAIL {detail}")
 
     def _are_undisturbed(self, nodes: list[SimClusterNode], since_us: int) -> bool:
         """Return whether nodes were healthy at ``since_us``, and had no fault or command since."""
@@ -77,11 +100,14 @@ class FailoverTimeCheck:
         )
 
 
+def _timed_out_us(old: SimClusterNode, new: SimClusterNode) -> int:
+    """Return the first two terms of the limit."""
+    return node_timeout_us(new) + (ping_interval_us(new) if old.end == POWER_OFF else 0)
+
+
 def _limit_us(old: SimClusterNode, new: SimClusterNode, survivors: list[SimClusterNode]) -> int:
     """Return the limit that the module docstring derives."""
-    limit_us = node_timeout_us(new) + SLACK_US
-    if old.end == POWER_OFF:
-        limit_us += ping_interval_us(new)
+    limit_us = _timed_out_us(old, new) + SLACK_US
     if not uses("fast-detection", *survivors):
         limit_us += 2 * ping_interval_us(new)
     return limit_us + _election_delay_ms(new) * US_PER_MS + _retry_wait_us(new, old.ended_us)

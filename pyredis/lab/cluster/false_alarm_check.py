@@ -65,6 +65,9 @@ class FalseAlarmCheck:
         if replica.resumed_us > since_us:
             return True  # It was paused, and so may not have received that PONG.
         flagged_us = self._flagged_us.get(primary.name)
+        if flagged_us is not None and not uses("fast-detection", replica):
+            # As in Redis, a flag in nodes.conf counts as set at the start.
+            flagged_us = max(flagged_us, replica.booted_us)
         return flagged_us is not None and flagged_us >= since_us
 
     def _check_suspicion(

@@ -27,13 +27,7 @@ At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Three cases a
 - Without ``fast-detection``, FAIL stays until the next regular PONG: T/2.
 - Writes are paused for a planned failover: the limit of that pause.
 
-**What only an operator can fix** is exempt, as in Redis: slots that an operator's command has
-unassigned, slots of an erased primary without an electable replica, and an ASK to a node that has
-lost its IMPORTING mark by a command, a crash or a failover. Without ``addresses`` no erased primary
-is replaced, and without ``open-slots`` a node ignores who owns a slot that it is importing.
-Without ``keep-keys`` a slot that is being moved can end without an owner: the source wins it back
-with a late claim, and then releases it. With ``keep-keys`` that takes a claim which the target
-reads more than T after the import.
+What only an operator can fix is exempt (``exemptions.py``).
 """
 
 from __future__ import annotations
@@ -41,14 +35,13 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, cast
 
-from pyredis.base.quorum import majority
-from pyredis.cluster.model.events import ClaimWon, SlotImported
 from pyredis.cluster.model.nodes import Health
-from pyredis.cluster.model.slots import ALL, SLOTS, contains, describe, of, parse
+from pyredis.cluster.model.slots import ALL, describe
 from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.cluster.checked_cluster import SLACK_US, node_timeout_us, uses
+from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
+from pyredis.lab.cluster.exemptions import Exemptions, has_majority, ignored_slots, lost_voters
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
@@ -129,7 +122,7 @@ class ClusterLiveness:
         self._disturbed_us = 0  # the time of the last disturbance
         self._checked_us: int | None = None  # the time of the last check that was due
         self._stopwatches: defaultdict[Check, _Stopwatch] = defaultdict(_Stopwatch)
-        self._exemptions = _Exemptions(self._nodes, unassigned=0 if run.scenario.shards else ALL)
+        self._exemptions = Exemptions(self._nodes, unassigned=0 if run.scenario.shards else ALL)
         for node in self._nodes.values():
             node.on_command = self._on_command
         run.for_each_step(self._expect_step)
@@ -231,117 +224,13 @@ class ClusterLiveness:
             self._run.checkers.fail(kind, f"{duration}: {problem}")
 
 
-class _Exemptions:
-    """The nodes and slots that need not recover, because only an operator can restore them."""
-
-    def __init__(self, nodes: dict[str, SimClusterNode], unassigned: int) -> None:
-        self._nodes = nodes
-        self._unassigned = unassigned  # the bit set of the slots that need no owner
-        self._forgotten: set[str] = set()  # IDs that some node was told to forget
-        self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
-        self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
-        # The slots that a source has released by command: slot -> IDs of the source and the target.
-        self._releases: dict[int, tuple[str, str]] = {}
-
-    def on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
-        """Record the slots and nodes that a CLUSTER command exempts from the checks."""
-        cluster = node.cluster
-        match [word.upper() for word in argv[1:]]:
-            case [b"MEET", *_]:
-                self._introduced.add(cluster.myself.id)
-            case [b"SETSLOT", slot, state, *_] if slot.isdigit():
-                self._on_setslot(node, int(slot), state)
-            case [b"FORGET", _, *_]:
-                node_id = argv[2].decode("latin-1")  # in its original case
-                self._forgotten.add(node_id)
-                if node_id in cluster.nodes:
-                    self._unassigned |= cluster.nodes[node_id].slots
-            case [b"FLUSHSLOTS" | b"RESET", *_]:
-                self._unassigned |= cluster.myself.slots
-            case [b"DELSLOTS", *arguments]:
-                for number in _slot_numbers(arguments):
-                    self._unassigned |= 1 << number
-            case [b"DELSLOTSRANGE", *arguments]:
-                self._unassigned |= _slots_in_ranges(_slot_numbers(arguments))
-
-    def _on_setslot(self, node: SimClusterNode, slot: int, state: bytes) -> None:
-        if state == b"IMPORTING" and not node.cluster.myself.is_replica:
-            self._imports[node.name, slot] = node.incarnation
-        elif state == b"STABLE":
-            self._imports.pop((node.name, slot), None)
-        elif state == b"NODE" and not uses("keep-keys", node):
-            self._unassigned |= 1 << (slot % SLOTS)
-        elif state == b"NODE" and slot in node.cluster.migrating:
-            self._releases[slot] = node.cluster.myself.id, node.cluster.migrating[slot].id
-
-    def forget_imports_of_replicas(self) -> None:
-        """Allow a node that has been demoted to lose its IMPORTING marks."""
-        for name, slot in list(self._imports):
-            if self._nodes[name].cluster.myself.is_replica:
-                del self._imports[name, slot]
-
-    def on_recovery(self, unclaimed: int) -> None:
-        """End the exemption of the slots that have an owner again."""
-        self._unassigned &= unclaimed
-        self._releases = {s: ids for s, ids in self._releases.items() if contains(unclaimed, s)}
-
-    def members(self) -> dict[str, SimClusterNode]:
-        """Return the nodes that belong to the cluster, by ID."""
-        nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
-
-        def has_joined(node_id: str) -> bool:
-            # A MEET whose handshake is cut by a fault has to be repeated by the operator.
-            others = (node for other_id, node in nodes.items() if other_id != node_id)
-            return node_id not in self._introduced or any(
-                node_id in n.cluster.nodes for n in others
-            )
-
-        return {
-            node_id: node
-            for node_id, node in nodes.items()
-            if node_id not in self._forgotten and has_joined(node_id)
-        }
-
-    def slots(self, members: dict[str, SimClusterNode]) -> int:
-        """Return the slots that may stay unclaimed, because only an operator can assign them."""
-        exempt = self._unassigned
-        for slot, (source_id, target_id) in self._releases.items():
-            if target_id in members and _is_won_back_late(slot, source_id, members[target_id]):
-                exempt |= 1 << slot
-        for node in self._nodes.values():
-            if node.cluster.myself.id in self._forgotten:
-                exempt |= node.cluster.myself.slots
-        for node in members.values():
-            for voter in _lost_voters(node, members):
-                exempt |= voter.slots
-        if uses("addresses", *members.values()):  # Otherwise no erased primary is replaced.
-            exempt &= ~self._recoverable_slots(members)
-        return exempt
-
-    def _recoverable_slots(self, members: dict[str, SimClusterNode]) -> int:
-        """Return the slots of erased primaries that have a replica which can win an election."""
-        existing_ids = {node.cluster.myself.id for node in self._nodes.values()}
-        slots = 0
-        for node in members.values():
-            primary = node.cluster.myself.primary
-            if primary is None or primary.id in existing_ids:
-                continue
-            if _has_majority(node, members) and _is_electable(node):
-                slots |= primary.slots
-        return slots
-
-    def should_import(self, node: SimClusterNode, slot: int) -> bool:
-        """Return whether a node was told to import a slot, and has not restarted since."""
-        return self._imports.get((node.name, slot)) == node.incarnation
-
-
 class _Survey:
     """The views of all cluster nodes at one instant, with the liveness checks on them.
 
     Each check returns a violation, or an empty string.
     """
 
-    def __init__(self, members: dict[str, SimClusterNode], exemptions: _Exemptions) -> None:
+    def __init__(self, members: dict[str, SimClusterNode], exemptions: Exemptions) -> None:
         self._members = members
         self._exemptions = exemptions
         self._exempt = exemptions.slots(members)
@@ -353,7 +242,7 @@ class _Survey:
     def bound_ms(self, kind: Check) -> int:
         """Return how long the liveness check ``kind`` may keep failing in the current situation."""
         nodes = self._members.values()
-        needs_election = any(_lost_voters(node, self._members) for node in nodes)
+        needs_election = any(lost_voters(node, self._members) for node in nodes)
         slowest_ms = 0
         for node in nodes:
             bound_ms = bounds_ms(node.engine.config, needs_election=needs_election)[kind]
@@ -371,6 +260,14 @@ class _Survey:
                 return problem
             if problem := self._circular_ask(owner):
                 return problem
+        return self._unnoticed_erasure()
+
+    def _unnoticed_erasure(self) -> str:
+        """Check that ``addresses`` flags an erased voter, even if no replica can replace it."""
+        for node in self._members.values():
+            for voter in lost_voters(node, self._members) if uses("addresses", node) else ():
+                if voter.health is Health.OK and not voter.host:
+                    return f"{node.name} does not suspect the primary that has lost its address"
         return ""
 
     def _disputed_slots(self, owner: SimClusterNode) -> str:
@@ -379,7 +276,7 @@ class _Survey:
         for node in self._members.values():
             known = node.cluster.nodes.get(myself.id)
             believed = 0 if known is None else known.slots & ~self.unclaimed
-            differing = (believed ^ myself.slots) & ~_ignored_slots(node)
+            differing = (believed ^ myself.slots) & ~ignored_slots(node)
             if differing:
                 return f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
         return ""
@@ -408,7 +305,7 @@ class _Survey:
 
     def _has_missed_an_owner(self, node: SimClusterNode) -> bool:
         """Return whether a node does not know the owner of a slot that it ignores."""
-        unknown = _ignored_slots(node)
+        unknown = ignored_slots(node)
         for owner in self._primaries:
             myself = owner.cluster.myself
             if known := node.cluster.nodes.get(myself.id):
@@ -420,7 +317,7 @@ class _Survey:
         if not self.unclaimed & self._exempt:
             return False
         needs_all_slots = node.engine.config.cluster_require_full_coverage
-        return needs_all_slots or not _has_majority(node, self._members)
+        return needs_all_slots or not has_majority(node, self._members)
 
     def agreement(self) -> str:
         """Check that all nodes agree on roles, health and epochs, and replicas are linked."""
@@ -448,77 +345,9 @@ class _Survey:
         return known.is_replica or known.primary is not None
 
 
-def _is_won_back_late(slot: int, source_id: str, target: SimClusterNode) -> bool:
-    """Return whether a target has lost a slot to its source after ``keep-keys`` stopped outbidding.
-
-    The extension counts its node timeout from the last import of any slot from that source.
-    """
-    imported_us: int | None = None
-    is_late = False
-    for time_us, decision in target.decisions:
-        if isinstance(decision, SlotImported):
-            if decision.source_id == source_id:
-                imported_us = time_us
-            if decision.slot == slot:
-                is_late = False
-        elif (
-            isinstance(decision, ClaimWon)
-            and imported_us is not None
-            and (decision.claimant_id, decision.owner_id) == (source_id, target.cluster.myself.id)
-            and contains(parse(decision.slots), slot)
-        ):
-            is_late = time_us - imported_us > node_timeout_us(target)
-    return is_late
-
-
-def _lost_voters(node: SimClusterNode, members: dict[str, SimClusterNode]) -> list[KnownNode]:
-    """Return the voters in a node's view that no longer belong to the cluster."""
-    return [voter for voter in node.cluster.voters() if voter.id not in members]
-
-
-def _has_majority(node: SimClusterNode, members: dict[str, SimClusterNode]) -> bool:
-    """Return whether a majority of the voters in a node's view still belong to the cluster."""
-    voters = len(node.cluster.voters())
-    return voters - len(_lost_voters(node, members)) >= majority(voters)
-
-
-def _slot_numbers(arguments: list[bytes]) -> list[int]:
-    """Return the arguments that look like slots. A scenario may contain invalid commands."""
-    return [int(each) for each in arguments if each.isdigit() and len(each) <= len(str(SLOTS))]
-
-
-def _slots_in_ranges(limits: list[int]) -> int:
-    """Return the set of the slots in ranges that are given as first, last, first, last ..."""
-    slots = 0
-    for first, last in zip(limits[::2], limits[1::2], strict=False):
-        if first <= last:
-            slots |= (1 << (last + 1)) - (1 << first)
-    return slots
-
-
-def _ignored_slots(node: SimClusterNode) -> int:
-    """Return the slots whose owner this node does not keep track of."""
-    return 0 if uses("open-slots", node) else of(node.cluster.importing)
-
-
 def _primary_id(node: KnownNode) -> str | None:
     """Return the ID of a node's primary, or None if it has none or that is unknown."""
     return None if node.primary is None else node.primary.id
-
-
-def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:
-    """Return whether ``cluster-replica-validity-factor`` allows the age of a replica's data."""
-    config = node.engine.config
-    factor = config.cluster_replica_validity_factor
-    ping_period_s = config.repl_ping_replica_period
-    oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * ping_period_s
-    age_ms = node.cluster.server.silence_ms()
-    return not factor or (age_ms is not None and age_ms + after_ms <= oldest_ms)
-
-
-def _is_electable(node: SimClusterNode) -> bool:
-    """Return whether a replica's settings and data age allow it to replace its primary."""
-    return is_fresh(node) and not node.engine.config.cluster_replica_no_failover
 
 
 def _pause_ms(node: SimClusterNode) -> int:

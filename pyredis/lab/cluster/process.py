@@ -20,6 +20,8 @@ from pyredis.protocol.hash_slots import slot_of
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, SLOTS
 
 if TYPE_CHECKING:
+    from contextlib import AbstractContextManager
+
     from pyredis.base.interfaces.machine import Decision
     from pyredis.cluster.migration.service import Migrations
     from pyredis.cluster.model.view import Cluster
@@ -37,6 +39,9 @@ class SimClusterNode(SimDataNode):
     on_decision: Callable[[SimClusterNode, Decision], None] | None = None  # within its batch
     on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
     after_batch: Callable[[], None] | None = None  # before the output of that batch leaves
+    # Is entered while the node handles a packet from the bus, if it has a MIGRATING slot.
+    around_packet: Callable[[SimClusterNode], AbstractContextManager[None]] | None = None
+    id_at_start = ""  # the node ID with which the last process began
     is_watched = False  # ``on_change`` is called after every batch
     vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
     set_slots = 0  # the slots that an operator has ever named to it in CLUSTER SETSLOT
@@ -97,6 +102,7 @@ class ClusterProgram(DataProgram):
         super().__init__(node)
         service = self.parts.service
         service.observers.append(node.record_decision)
+        node.id_at_start = service.cluster.myself.id
         if node.after_batch is not None:
             self.end_batch = self._end_observed_batch
         self._bus = next(links for user, links in self._links if user is service)
@@ -129,12 +135,20 @@ class ClusterProgram(DataProgram):
     def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Pass received bytes to the bus or to the client's session."""
         if self._bus.holds(endpoint):
-            self._bus.received(endpoint, data)
+            self._received_on_bus(endpoint, data)
         else:
             super().received(endpoint, data)
             # The checks must see a write before a packet later in this batch takes its slot away.
             if (on_batch := self._host_node.on_batch) is not None:
                 on_batch(self._host_node)
+
+    def _received_on_bus(self, endpoint: Endpoint, data: bytes) -> None:
+        node = self._host_node
+        if node.around_packet is None or not node.cluster.migrating:
+            self._bus.received(endpoint, data)
+            return
+        with node.around_packet(node):
+            self._bus.received(endpoint, data)
 
     def command(self, argv: list[bytes], on_reply: OnReply, connection: str) -> None:
         """Run an operator's command on this host, after calling the ``on_command`` hook."""

@@ -49,6 +49,7 @@ ClusterCheck = Literal[
     "choice",
     "failover-time",
     "moved-write",
+    "extension",
     "handoff",
     "trimmed",
     "one-owner",

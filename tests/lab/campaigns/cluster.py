@@ -11,6 +11,9 @@ when little else has gone wrong, so the last digit of the seed selects the kinds
     3, 6        crises, such as power cuts during an election, mixed with all of the above
     9           a primary is lost for long, and its replicas are empty or have diverged
 
+With the users' defaults, the digit 5 and every other 7 select the situations of the extensions
+instead. These then also occur among the routines of maintenance.
+
 In maintenance and crises, some links may have little bandwidth, and some disks may be slow.
 
 Then all faults end. The cluster has to recover by itself (``pyredis/lab/cluster/liveness.py``), and
@@ -73,28 +76,39 @@ class Theme(enum.Enum):
     MAINTENANCE = (2, 8)
     CRISES = (3, 6)
     POOR_CHOICE = (9,)
+    EXTENSIONS = ()
 
 
 def random_scenario(seed: int, *, has_defaults: bool = False) -> Scenario:
     """Return the random scenario for a seed. It must be run with that seed."""
     theme = next(theme for theme in Theme if seed % 10 in theme.value)
     extensions = Extensions.draw(seed, ha_extensions.CLUSTER, has_defaults=has_defaults)
+    if has_defaults and seed % 20 in (5, 7, 15):
+        theme = Theme.EXTENSIONS
     # ``moved-write`` needs this extension and this theme, which would meet in too few seeds.
-    if "open-slots" in extensions.names and seed % 10 == 7:
+    if not has_defaults and "open-slots" in extensions.names and seed % 10 == 7:
         theme = Theme.ONE_LOSS
-    return _ScenarioGenerator(World(seed).stream("cluster"), theme, extensions).scenario(seed)
+    rng = World(seed).stream("cluster")
+    return _ScenarioGenerator(rng, theme, extensions, has_defaults=has_defaults).scenario(seed)
 
 
 class _ScenarioGenerator(AtomicMoves):
     """The random generator of one cluster scenario."""
 
-    def __init__(self, rng: Random, theme: Theme, extensions: Extensions) -> None:
+    def __init__(
+        self, rng: Random, theme: Theme, extensions: Extensions, *, has_defaults: bool
+    ) -> None:
         super().__init__(rng)
         self.theme = theme
         self.extensions = extensions
         self.triggers = []
         # For ``moved-write``, the source of a migration dies, and its only replica takes over.
-        self.loses_source = theme is Theme.ONE_LOSS and "open-slots" in extensions.names
+        has_open_slots = "open-slots" in extensions.names and not has_defaults
+        self.loses_source = theme is Theme.ONE_LOSS and has_open_slots
+        self.situations: list[Episode] = []  # those for which the extensions exist
+        if has_defaults:
+            self.situations += [self.lose_source_permanently, self.claim_early]
+            self.situations += [self.erase_primary, self.lose_unsaved_claim]
         # The cost of a run grows with the square of the nodes, and with the rate of their pings.
         count, size = self.one_of(*[(3, 2)] * 7, (3, 3), (3, 3), (5, 2))
         if theme is Theme.ONE_LOSS:
@@ -114,7 +128,7 @@ class _ScenarioGenerator(AtomicMoves):
         }
         self.start_us = _START_US
         self.end_us = self.start_us + rng.randrange(4, 11) * US_PER_S
-        if theme is Theme.ONE_LOSS:  # the checks need a cluster that has been healthy for a while
+        if theme in (Theme.ONE_LOSS, Theme.EXTENSIONS):  # the checks need a healthy cluster
             self.start_us += 2 * self.timeout_ms * US_PER_MS
             self.end_us = self.start_us + (2 * self.timeout_ms + 2000) * US_PER_MS
         if theme is Theme.ATOMIC_MOVES:  # Recovery takes most of a run, so more moves cost little.
@@ -144,7 +158,7 @@ class _ScenarioGenerator(AtomicMoves):
             is_cluster=True,
             shards=self.shards,
         )
-        episodes = [step for step in self._episodes() if step.time_us < self.end_us]
+        episodes = [step for step in self._episodes(seed) if step.time_us < self.end_us]
         if self.theme in (Theme.MAINTENANCE, Theme.CRISES):
             episodes += slow_period(seed, self.nodes, self.start_us, self.end_us)
         scenario = replace(scenario, triggers=tuple(self.triggers))
@@ -166,7 +180,9 @@ class _ScenarioGenerator(AtomicMoves):
         # Persistence is the same everywhere, or by role, or drawn for each node.
         usual = self.one_of(*_PERSISTENCE[1:]), self.one_of(*_PERSISTENCE)
         primary, replica = self.one_of(usual[:1] * 2, usual, (None, None))
-        may_bar_replicas = self.theme is not Theme.POOR_CHOICE and not self.loses_source
+        may_bar_replicas = (
+            self.theme not in (Theme.POOR_CHOICE, Theme.EXTENSIONS) and not self.loses_source
+        )
         for node in self.nodes:
             files = primary if node in self.owners.values() else replica
             own = [*lines, *(self.one_of(*_PERSISTENCE) if files is None else files)]
@@ -179,7 +195,7 @@ class _ScenarioGenerator(AtomicMoves):
         yield Latency(low_us, low_us * self.rng.randrange(2, 10))
         if self.theme is Theme.MOVES and self.chance(3):
             yield PacketLoss(self.rng.randrange(5000, 30_000))
-        elif self.theme is not Theme.ONE_LOSS and self.chance(8):
+        elif self.theme not in (Theme.ONE_LOSS, Theme.EXTENSIONS) and self.chance(8):
             yield PacketLoss(self.rng.randrange(1, 5000))
 
     def _loads(self) -> Iterator[Load]:
@@ -202,13 +218,18 @@ class _ScenarioGenerator(AtomicMoves):
             return (*CLUSTER_MIX, "expiry", "expiry", "fields")
         return CLUSTER_MIX if self.chance(3) else ()
 
-    def _episodes(self) -> Iterator[Step]:
+    def _episodes(self, seed: int) -> Iterator[Step]:
         time_us = self.soon(self.start_us, 1000)
         if self.theme is Theme.ONE_LOSS:
             losses: list[Episode] = [self.lose_permanently, *(self.lag, self.lose_source) * 2]
             if self.loses_source:
                 losses = [self.lose_source_permanently]
             yield from self.one_of(*losses)(time_us)
+            return
+        if self.theme is Theme.EXTENSIONS:
+            # ``moved-write`` applies only to the first situation, so that gets more seeds.
+            turn = seed // 10 if seed % 10 == 5 else 0
+            yield from self.situations[turn % len(self.situations)](time_us)
             return
         if self.theme is Theme.POOR_CHOICE:
             yield from self._poor_choice(time_us + US_PER_S)
@@ -223,6 +244,7 @@ class _ScenarioGenerator(AtomicMoves):
             self.rebalance,
             self.cancel_migration,
             *[self.move_atomically] * 3,
+            *self.situations,
         ]
         if self.theme is Theme.MAINTENANCE and self.spares:
             yield from self.grow(time_us)

@@ -18,7 +18,7 @@ from pyredis.lab.scenario.actions.cluster import (
     Fix,
     Reshard,
 )
-from pyredis.lab.scenario.actions.disk import Erase
+from pyredis.lab.scenario.actions.disk import Erase, FillDisk
 from pyredis.lab.scenario.actions.host import NewAddress
 from pyredis.lab.scenario.actions.network import SetNetwork
 from pyredis.lab.scenario.actions.operator import Command
@@ -121,6 +121,14 @@ class Maintenance(ClusterFaults):
         """Kill the source of a migration until the final repairs, so that it is replaced."""
         return (step for step in self.lose_source(time_us) if not isinstance(step.action, Start))
 
+    def claim_early(self, time_us: int) -> Iterator[Step]:
+        """Open a slot, and let its target claim it before any key has moved."""
+        slot = self.one_of(*self.owners)
+        target = self._other_primary(slot)
+        yield Step(time_us, Reshard(target, range(slot, slot + 1), commands_max=2))
+        claim = f"CLUSTER SETSLOT {slot} NODE {{{target}.id}}"
+        yield _command(self.soon(time_us + 100 * US_PER_MS, 500), target, claim)
+
     def bump_epoch(self, time_us: int) -> Iterator[Step]:
         """Send CLUSTER BUMPEPOCH to one or two primaries."""
         for node in self.rng.sample(self._primaries(), self.one_of(1, 1, 2)):
@@ -145,6 +153,13 @@ class Maintenance(ClusterFaults):
             yield from self.inject(self.one_of(primary, replica), failure, fault_us, 1000, 7000)
         elif fault == "link":
             yield from self.cut_off(self.one_of(primary, replica), fault_us, (1000, 7000))
+
+    def lose_unsaved_claim(self, time_us: int) -> Iterator[Step]:
+        """Promote a replica whose disk is full, and restart it from its outdated file."""
+        replica = self._replica()
+        yield Step(time_us, FillDisk(replica))
+        yield _command(time_us + US_PER_MS, replica, "CLUSTER FAILOVER")
+        yield from self.inject(replica, Kill, self.soon(time_us + 500 * US_PER_MS, 500), 100)
 
     def rolling_restart(self, time_us: int) -> Iterator[Step]:
         """Shut down one shard or all nodes in turn, restarting each at once or all at the end."""
@@ -208,6 +223,13 @@ class Maintenance(ClusterFaults):
             yield from self._readdress(time_us, node)
         yield Step(start_us, Start(node))
         yield Step(self.soon(start_us, 100, 2000), AddReplica(node, sibling))
+
+    def erase_primary(self, time_us: int) -> Iterator[Step]:
+        """Restart a primary at once with an empty disk, before its replicas can replace it."""
+        primary = self.one_of(*self._primaries())
+        yield Step(time_us, self.crash(primary))
+        yield Step(time_us, Erase(primary))
+        yield Step(self.until(time_us, 100), Start(primary))
 
     def relocate(self, time_us: int) -> Iterator[Step]:
         """Give one or two hosts new addresses, while they run or with a restart."""

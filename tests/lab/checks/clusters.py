@@ -34,6 +34,7 @@ class ClusterView:
         self.migrating: dict[int, Any] = {}
         self.importing: dict[int, Any] = {}
         self.election = None
+        self.extensions: list[Any] = []
         self.data_age_ms = 0
         self.now_ms = 0
         self.server = Stub(silence_ms=lambda: self.data_age_ms)

@@ -23,7 +23,6 @@ from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.migration.outcomes import (
     HandoffStarted,
     MigrationCompleted,
@@ -33,7 +32,7 @@ from pyredis.cluster.migration.outcomes import (
 from pyredis.cluster.model import events, slots
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.digest import value_digest
-from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
+from pyredis.lab.cluster.checked_cluster import SLACK_US, keep_keys_of, uses
 from pyredis.lab.cluster.liveness import bounds_ms
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS
@@ -155,8 +154,8 @@ class MoveChecks:
 
 def _unconfirmed(node: SimClusterNode) -> int:
     """Return the slots whose keys ``keep-keys`` holds until their new owner's own claim arrives."""
-    extensions = node.cluster.extensions
-    return next((each.unconfirmed for each in extensions if isinstance(each, KeepKeys)), 0)
+    extension = keep_keys_of(node)
+    return 0 if extension is None else extension.unconfirmed
 
 
 def _contents(node: SimClusterNode, wanted: int) -> _Contents:

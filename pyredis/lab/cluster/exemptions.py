@@ -1,0 +1,161 @@
+"""What the liveness checks do not demand, because only an operator can restore it.
+
+As in Redis, these are exempt:
+
+- slots that an operator's command has unassigned
+- the slots of an erased primary without an electable replica, or without ``addresses``
+- an ASK to a node that has lost its IMPORTING mark by a command, a crash or a failover
+- without ``open-slots``, a node's idea of who owns a slot that it is importing
+- a slot that its source has won back with a late claim, and has then released. With ``keep-keys``,
+  that takes a claim which the target has conceded.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from pyredis.base.quorum import majority
+from pyredis.cluster.model.slots import SLOTS, of
+from pyredis.lab.cluster.checked_cluster import is_fresh, keep_keys_of, uses
+
+if TYPE_CHECKING:
+    from pyredis.cluster.model.nodes import KnownNode
+    from pyredis.lab.cluster.process import SimClusterNode
+
+
+class Exemptions:
+    """The nodes and slots that need not recover, because only an operator can restore them."""
+
+    def __init__(self, nodes: dict[str, SimClusterNode], unassigned: int) -> None:
+        self._nodes = nodes
+        self._unassigned = unassigned  # the bit set of the slots that need no owner
+        self._forgotten: set[str] = set()  # IDs that some node was told to forget
+        self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
+        self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
+        self._released = 0  # the slots that a source has given to its target by command
+
+    def on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
+        """Record the slots and nodes that a CLUSTER command exempts from the checks."""
+        cluster = node.cluster
+        match [word.upper() for word in argv[1:]]:
+            case [b"MEET", *_]:
+                self._introduced.add(cluster.myself.id)
+            case [b"SETSLOT", slot, state, *_] if slot.isdigit():
+                self._on_setslot(node, int(slot), state)
+            case [b"FORGET", _, *_]:
+                node_id = argv[2].decode("latin-1")  # in its original case
+                self._forgotten.add(node_id)
+                if node_id in cluster.nodes:
+                    self._unassigned |= cluster.nodes[node_id].slots
+            case [b"FLUSHSLOTS" | b"RESET", *_]:
+                self._unassigned |= cluster.myself.slots
+            case [b"DELSLOTS", *arguments]:
+                for number in _slot_numbers(arguments):
+                    self._unassigned |= 1 << number
+            case [b"DELSLOTSRANGE", *arguments]:
+                self._unassigned |= _slots_in_ranges(_slot_numbers(arguments))
+
+    def _on_setslot(self, node: SimClusterNode, slot: int, state: bytes) -> None:
+        if state == b"IMPORTING" and not node.cluster.myself.is_replica:
+            self._imports[node.name, slot] = node.incarnation
+        elif state == b"STABLE":
+            self._imports.pop((node.name, slot), None)
+        elif state == b"NODE" and not uses("keep-keys", node):
+            self._unassigned |= 1 << (slot % SLOTS)
+        elif state == b"NODE" and slot in node.cluster.migrating:
+            self._released |= 1 << slot
+
+    def forget_imports_of_replicas(self) -> None:
+        """Allow a node that has been demoted to lose its IMPORTING marks."""
+        for name, slot in list(self._imports):
+            if self._nodes[name].cluster.myself.is_replica:
+                del self._imports[name, slot]
+
+    def on_recovery(self, unclaimed: int) -> None:
+        """End the exemption of the slots that have an owner again."""
+        self._unassigned &= unclaimed
+        self._released &= unclaimed
+
+    def members(self) -> dict[str, SimClusterNode]:
+        """Return the nodes that belong to the cluster, by ID."""
+        nodes = {node.cluster.myself.id: node for node in self._nodes.values() if node.knows_others}
+
+        def has_joined(node_id: str) -> bool:
+            # A MEET whose handshake is cut by a fault has to be repeated by the operator.
+            others = (node for other_id, node in nodes.items() if other_id != node_id)
+            return node_id not in self._introduced or any(
+                node_id in n.cluster.nodes for n in others
+            )
+
+        return {
+            node_id: node
+            for node_id, node in nodes.items()
+            if node_id not in self._forgotten and has_joined(node_id)
+        }
+
+    def slots(self, members: dict[str, SimClusterNode]) -> int:
+        """Return the slots that may stay unclaimed, because only an operator can assign them."""
+        exempt = self._unassigned
+        for node in members.values():
+            if (extension := keep_keys_of(node)) is not None:
+                exempt |= self._released & extension.conceded
+        for node in self._nodes.values():
+            if node.cluster.myself.id in self._forgotten:
+                exempt |= node.cluster.myself.slots
+        for node in members.values():
+            for voter in lost_voters(node, members):
+                exempt |= voter.slots
+        if uses("addresses", *members.values()):  # Otherwise no erased primary is replaced.
+            exempt &= ~self._recoverable_slots(members)
+        return exempt
+
+    def _recoverable_slots(self, members: dict[str, SimClusterNode]) -> int:
+        """Return the slots of erased primaries that have a replica which can win an election."""
+        existing_ids = {node.cluster.myself.id for node in self._nodes.values()}
+        slots = 0
+        for node in members.values():
+            primary = node.cluster.myself.primary
+            if primary is None or primary.id in existing_ids:
+                continue
+            if has_majority(node, members) and _is_electable(node):
+                slots |= primary.slots
+        return slots
+
+    def should_import(self, node: SimClusterNode, slot: int) -> bool:
+        """Return whether a node was told to import a slot, and has not restarted since."""
+        return self._imports.get((node.name, slot)) == node.incarnation
+
+
+def lost_voters(node: SimClusterNode, members: dict[str, SimClusterNode]) -> list[KnownNode]:
+    """Return the voters in a node's view that no longer belong to the cluster."""
+    return [voter for voter in node.cluster.voters() if voter.id not in members]
+
+
+def has_majority(node: SimClusterNode, members: dict[str, SimClusterNode]) -> bool:
+    """Return whether a majority of the voters in a node's view still belong to the cluster."""
+    voters = len(node.cluster.voters())
+    return voters - len(lost_voters(node, members)) >= majority(voters)
+
+
+def _slot_numbers(arguments: list[bytes]) -> list[int]:
+    """Return the arguments that look like slots. A scenario may contain invalid commands."""
+    return [int(each) for each in arguments if each.isdigit() and len(each) <= len(str(SLOTS))]
+
+
+def _slots_in_ranges(limits: list[int]) -> int:
+    """Return the set of the slots in ranges that are given as first, last, first, last ..."""
+    slots = 0
+    for first, last in zip(limits[::2], limits[1::2], strict=False):
+        if first <= last:
+            slots |= (1 << (last + 1)) - (1 << first)
+    return slots
+
+
+def ignored_slots(node: SimClusterNode) -> int:
+    """Return the slots whose owner this node does not keep track of."""
+    return 0 if uses("open-slots", node) else of(node.cluster.importing)
+
+
+def _is_electable(node: SimClusterNode) -> bool:
+    """Return whether a replica's settings and data age allow it to replace its primary."""
+    return is_fresh(node) and not node.engine.config.cluster_replica_no_failover
