@@ -8,7 +8,7 @@ a client stays logged in, so a password can change while the cluster runs.
     cluster-secret                         proves that secret (``secret.py``)
     cluster-bus-port-protected-mode no     is admitted, as in Redis
     tls-cluster                            has shown its certificate already
-    a password for its clients             proves a secret derived from masterauth or requirepass
+    a password for its clients             proves a secret derived from requirepass or masterauth
     protected-mode                         is admitted if it is on this host
     none of these                          is admitted
 """
@@ -62,12 +62,12 @@ class BusAccess:
         config, acl = self._config, self._node.acl
         if config.cluster_secret or acl.open or not self._follows_client_port:
             return encode(config.cluster_secret)
-        if config.masterauth:
-            return from_password(encode(config.masterauth))
-        # An ACL file or ACL SETUSER may have revoked this password.
-        if config.requirepass and acl.default.accepts(encode(config.requirepass)):
-            return from_password(encode(config.requirepass))
-        return None
+        password = encode(config.requirepass)
+        # An ACL may have revoked that password, or have made it one for clients with few rights.
+        is_valid = bool(password) and acl.default.accepts(password)
+        if is_valid and (acl.default.unrestricted or not config.masterauth):
+            return from_password(password)
+        return from_password(encode(config.masterauth)) if config.masterauth else None
 
     def admits_other_hosts(self) -> bool:
         """Return whether a bus without a secret accepts links from other hosts."""

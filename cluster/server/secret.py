@@ -47,7 +47,7 @@ PROOF_MS: Final = 5000  # for a peer to prove the secret
 RECENT_MS: Final = 2000  # a refused node tries again more often than this
 WARNING_PERIOD_MS: Final = 10_000
 _SAME_SECRET: Final = (
-    "All nodes need the same cluster-secret, or else the same masterauth or requirepass."
+    "All nodes need the same cluster-secret, or else the same requirepass or masterauth."
 )
 _UNPROVEN: Final = f"has not proved the secret. {_SAME_SECRET}"
 _DIFFERENT: Final = f"has a different secret. {_SAME_SECRET}"

@@ -19,6 +19,7 @@ from tests.sentinel.groups import OURS, REDIS, Process
 
 PASSWORD = "CONFIG SET requirepass word"
 ACL_ONLY = "ACL SETUSER default resetpass >word"
+RESTRICTED = "ACL SETUSER default -@admin"
 LOGIN = "CONFIG SET masterauth word"
 UNPROTECTED = "CONFIG SET protected-mode no"
 OPEN_BUS = "CONFIG SET cluster-bus-port-protected-mode no"
@@ -62,6 +63,9 @@ def outcome(server: Authenticator, client: Authenticator, *, is_local: bool) -> 
         ([PASSWORD, UNPROTECTED], [], False, "has no secret"),
         ([PASSWORD], [PASSWORD], False, "admitted"),
         ([PASSWORD], [PASSWORD, LOGIN], False, "admitted"),
+        ([PASSWORD, LOGIN + "2"], [PASSWORD], False, "admitted"),
+        ([PASSWORD, LOGIN + "2", RESTRICTED], [PASSWORD], False, "a different secret"),
+        ([PASSWORD, RESTRICTED], [PASSWORD], False, "admitted"),
         ([PASSWORD], [PASSWORD + "2"], True, "a different secret"),
         ([ACL_ONLY, LOGIN], [], True, "has no secret"),
         ([ACL_ONLY, LOGIN], [PASSWORD], False, "admitted"),

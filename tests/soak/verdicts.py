@@ -176,6 +176,8 @@ def _nodes(case: Case, server: Program, sentinel: Program, folder: Path) -> list
         # Sentinels find the other members themselves, as those that an operator starts do.
         lines = [line for line in node.directives if not line.startswith("sentinel known-")]
         lines += _security(case, node, folder)
+        if case.kind == "cluster" and "acl" in case.features and server == local.PYREDIS:
+            lines.append("cluster-secret despite-a-wrong-masterauth")
         if node.port in ports[2:]:  # so that the replica that is promoted is not left to chance
             lines.append("replica-priority 200")
         for mistake in case.mistakes:
