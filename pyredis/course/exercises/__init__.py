@@ -4,12 +4,14 @@
     library.py        finding and reading these files
     marks.py          the mark sheet and the verdict
     grading.py        the grader; it uses no processes, threads, clocks or terminal
+    typed.py          reading text answers and names as people type them
     functions.py      the grader of the exercises in which students write a rule
     specification.py  the comparison of such a function on all small arguments
     rules.py          the functions of the server that a student can write
     submission.py     loading and calling a student's code
     isolation.py      running that code in a confined process of its own, with limits
-    batch.py          a folder of submissions, and the results as JSON and CSV
+    exports.py        finding each student's answer in a folder or a ZIP
+    batch.py          grading these answers, and the results as JSON and CSV
     gradescope.py     an autograder for Gradescope
     server.py         a real server with a student's functions
     clients/          the exercises in which students write a client

@@ -1,28 +1,26 @@
-"""Grading files: one submission or a folder of them, and the results as JSON and CSV."""
+"""Grading files: one submission or those of a class, and the results as JSON and CSV."""
 
 from __future__ import annotations
 
-import codecs
 import csv
 import io
 import json
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from importlib.util import decode_source
-from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyredis.course.exercises.algorithms.raft.exercise import OwnRaft
-from pyredis.course.exercises.grading import grade_in_steps, rejected
+from pyredis.course.exercises.exports import Submission
+from pyredis.course.exercises.grading import grade_in_steps, not_graded
 from pyredis.course.exercises.isolation import Limits, isolated, limited_steps
 from pyredis.course.exercises.marks import Check, Grade, Sheet, ignore_check, printable
 from pyredis.course.exercises.model import Exercise, ExerciseError
 from pyredis.course.exercises.submission import Module, SubmissionError
+from pyredis.course.exercises.typed import UnclearError, split_student
 from pyredis.lab.simulator import map_seeds
 
-SIZE_MAX: Final = 64 * 1024  # bytes of a submission
 _SERVERS_CPU_S: Final = 20  # the limit for one run of a client; a normal run takes under 1 s
 _SERVERS_MEMORY_MB: Final = 1024
 _COLUMNS: Final = (
@@ -36,6 +34,9 @@ _COLUMNS: Final = (
     "calls",
     "message",
     "hint",
+    "id",
+    "result",
+    "file",
 )
 
 
@@ -44,72 +45,6 @@ class Graded(NamedTuple):
 
     grade: Grade
     warnings: list[str]
-
-
-def read_submission(path: Path) -> str:
-    """Return the text of a student's file. Raises SubmissionError."""
-    try:
-        if not path.is_file():  # reading a pipe or a device might never end
-            raise SubmissionError(f"there is no file {path.name}")
-        with path.open("rb") as file:
-            data = file.read(SIZE_MAX + 1)
-        if len(data) > SIZE_MAX:
-            raise SubmissionError(f"{path.name} is larger than {SIZE_MAX // 1024} kB")
-        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell writes
-            return data.decode("utf-16")
-        if path.suffix == ".txt":  # a wrongly encoded comment must not cost marks
-            return data.decode("utf-8-sig", "replace")
-        return decode_source(data)
-    except OSError as error:
-        raise SubmissionError(f"cannot read {path.name}: {error.strerror}") from None
-    except (UnicodeError, SyntaxError, LookupError):  # the last two: a wrong coding line
-        raise SubmissionError(f"{path.name} is not saved as UTF-8 text") from None
-
-
-class Submission(NamedTuple):
-    """A student's file, as it was before any submission ran."""
-
-    student: str
-    filename: str
-    text: str = ""
-    problem: str = ""  # why it could not be read
-
-
-def read(path: Path, student: str, folder: Path | None = None) -> Submission:
-    """Read a student's file. Below ``folder``, no symbolic link is followed."""
-    if folder is not None:
-        # A link could point to another student's file, or to the secret.
-        places = [each for each in (path, *path.parents) if folder in each.parents]
-        if any(map(Path.is_symlink, places)):
-            return Submission(student, path.name, problem=f"{path.name} is behind a symbolic link")
-    try:
-        return Submission(student, path.name, read_submission(path))
-    except SubmissionError as error:
-        return Submission(student, path.name, problem=str(error))
-
-
-def read_folder(folder: Path, exercise: Exercise) -> tuple[list[Submission], list[Path]]:
-    """Return the submissions in a folder, and the files that are ignored. Raises OSError.
-
-    A submission is STUDENT.py or STUDENT/EXERCISE.py, in upper or lower case.
-    """
-    found: dict[str, Submission] = {}
-    ignored = []
-    wanted = exercise.filename
-    for path in sorted(folder.iterdir()):
-        if path.name.startswith((".", "__")):
-            ignored.append(path)
-        elif path.is_dir():
-            files = [] if path.is_symlink() else sorted(path.iterdir())
-            file = next((each for each in files if each.name.lower() == wanted.lower()), None)
-            found[path.name] = read(file or path / wanted, path.name, folder)
-            ignored += [each for each in files if each != file]
-        elif path.suffix.lower() == exercise.suffix:
-            student = path.name if path.stem in found else path.stem
-            found[student] = read(path, student, folder)
-        else:
-            ignored.append(path)
-    return list(found.values()), ignored
 
 
 class FileGrader(NamedTuple):
@@ -144,11 +79,23 @@ class FileGrader(NamedTuple):
     ) -> Graded:
         """Grade one submission. Raises ExerciseError."""
         if submission.problem:
-            return Graded(rejected(self.exercise, submission.problem), [])
+            return Graded(not_graded(self.exercise, submission.problem), [])
         if self.exercise.kind in ("client", "monitor"):
             return self._grade_in_worker(submission, on_check)
         *_, graded = self._steps(submission, on_check)
+        is_guessed = self.is_personal and submission.student.id and not _typed_names(submission)
+        if is_guessed and result_of(graded.grade) == "failed":
+            # The platform may spell the name otherwise than the student did to draw the task.
+            problem = f"{submission.filename} lacks the line 'student NAME' that tells its task"
+            return Graded(not_graded(self.exercise, problem), [])
         return graded
+
+    def _task_of(self, submission: Submission) -> Exercise:
+        if not self.is_personal:
+            return self.exercise
+        name, identifier = submission.student
+        uses_identifier = identifier.lower() in _typed_names(submission)
+        return self.exercise.for_student(identifier if uses_identifier else name)
 
     def _steps(
         self, submission: Submission, on_check: Callable[[Check], object] = ignore_check
@@ -163,7 +110,7 @@ class FileGrader(NamedTuple):
                 yield module
 
         steps = grade_in_steps(
-            self.exercise.for_student(submission.student) if self.is_personal else self.exercise,
+            self._task_of(submission),
             submission.text,
             submission.filename,
             secret=self.secret,
@@ -206,6 +153,14 @@ class FileGrader(NamedTuple):
         return map_seeds(partial(_grade_one, self, submissions), range(len(submissions)), jobs)
 
 
+def _typed_names(submission: Submission) -> list[str]:
+    try:
+        names, _ = split_student(submission.text, submission.filename)
+    except UnclearError:  # The grader reports it.
+        return []
+    return names
+
+
 def _grade_one(grader: FileGrader, submissions: list[Submission], number: int) -> Graded:
     try:
         return grader.grade(submissions[number])
@@ -213,39 +168,57 @@ def _grade_one(grader: FileGrader, submissions: list[Submission], number: int) -
         raise
     except Exception as error:  # one submission must not end the grading of the others
         message = f"The grader failed, so check this submission by hand: {error!r}"
-        return Graded(rejected(grader.exercise, message), [message])
+        return Graded(not_graded(grader.exercise, message), [message])
 
 
-def as_json(grades: Mapping[str, Grade]) -> str:
+def result_of(grade: Grade) -> str:
+    """Return "passed", "failed" or "not graded"."""
+    if not grade["graded"]:
+        return "not graded"
+    return "passed" if grade["passed"] else "failed"
+
+
+def as_json(grades: Sequence[tuple[Submission, Grade]]) -> str:
     """Return a JSON list with each student's name and ``Grade``, without the stories."""
     rows = []
-    for student, grade in grades.items():
-        row = {"student": student, **grade}
+    for submission, grade in grades:
+        name, identifier = submission.student
+        row = {"student": name, "id": identifier, "file": submission.filename, **grade}
         del row["stories"]
+        if not grade["graded"]:
+            row |= {"passed": None, "points": None}
         rows.append(row)
     return json.dumps(rows, indent=1) + "\n"
 
 
-def as_csv(grades: Mapping[str, Grade]) -> str:
-    """Return a CSV table with a header, and a row for each student."""
+def as_csv(grades: Sequence[tuple[Submission, Grade]]) -> str:
+    """Return a CSV table with a header, and a row for each student.
+
+    Without a mark, the cells of the marks are empty, so that no spreadsheet counts a zero.
+    """
     output = io.StringIO()
     writer = csv.DictWriter(output, _COLUMNS, quoting=csv.QUOTE_NONNUMERIC)
     writer.writeheader()
-    for student, grade in grades.items():
-        writer.writerow(
-            {
-                "student": _cell(student),
-                "exercise": _cell(grade["exercise"]),
+    for submission, grade in grades:
+        row: dict[str, object] = {
+            "student": _cell(submission.student.name),
+            "exercise": _cell(grade["exercise"]),
+            "max_points": grade["max_points"],
+            "checks_total": grade["total"],
+            "message": _cell(grade["message"]),
+            "hint": _cell(grade["hint"]),
+            "id": submission.student.id,
+            "result": result_of(grade),
+            "file": _cell(submission.filename),
+        }
+        if grade["graded"]:
+            row |= {
                 "passed": int(grade["passed"]),
                 "points": grade["points"],
-                "max_points": grade["max_points"],
                 "checks_passed": sum(check["passed"] for check in grade["checks"]),
-                "checks_total": grade["total"],
                 "calls": sum(check["calls"] for check in grade["checks"]),
-                "message": _cell(grade["message"]),
-                "hint": _cell(grade["hint"]),
             }
-        )
+        writer.writerow(row)
     return output.getvalue()
 
 

@@ -18,12 +18,12 @@ from importlib import import_module, metadata
 from pathlib import Path
 from typing import Final
 
-from pyredis.course.exercises.batch import FileGrader, read
-from pyredis.course.exercises.grading import rejected
+from pyredis.course.exercises.batch import FileGrader
+from pyredis.course.exercises.exports import Student, read_upload
 from pyredis.course.exercises.isolation import Limits
 from pyredis.course.exercises.library import find_exercise, path_of
 from pyredis.course.exercises.marks import Grade
-from pyredis.course.exercises.model import Exercise, Write
+from pyredis.course.exercises.model import Write
 
 _SETUP: Final = """\
 #!/bin/sh
@@ -64,9 +64,11 @@ def as_results(grade: Grade) -> str:
         for check in grade["checks"]
     ]
     lead_up = "\n".join(grade["last_calls"])
+    # Gradescope needs a score. The student sees the reason at once, and can hand in again.
+    notice = "" if grade["graded"] else "Not graded. Correct this, and hand in again:"
     results = {
         "score": grade["points"],
-        "output": _paragraphs(grade["message"], _hint(grade["hint"]), lead_up),
+        "output": _paragraphs(notice, grade["message"], _hint(grade["hint"]), lead_up),
         "output_format": "text",  # a message can quote the student's code, so it is never HTML
         "test_output_format": "text",
         "visibility": "visible",
@@ -140,24 +142,10 @@ def main(root: Path) -> None:
     if not grader.is_confined():
         # Without results, Gradescope reports a fault of the autograder, and gives no mark.
         sys.exit("This container does not let the grader confine a submission.")
-    files = _candidates(root / "submission", exercise)
-    if len(files) == 1:
-        grade = grader.grade(read(files[0], _student(root), root / "submission")).grade
-    else:
-        grade = rejected(exercise, f"Hand in one file, {exercise.filename}.")
+    submission = read_upload(root / "submission", Student(_student(root)), exercise)
+    grade = grader.grade(submission).grade
     (root / "results").mkdir(exist_ok=True)
     (root / "results/results.json").write_text(as_results(grade), "utf-8")
-
-
-def _candidates(folder: Path, exercise: Exercise) -> list[Path]:
-    """Return the uploaded files with the expected name, or else all with its suffix."""
-    files = [
-        path
-        for path in sorted(folder.rglob("*"))
-        if path.suffix.lower() == exercise.suffix and not path.name.startswith(".")
-    ]
-    well_named = [path for path in files if path.name == exercise.filename]
-    return well_named or files
 
 
 def _student(root: Path) -> str:

@@ -12,11 +12,11 @@ Each kind of exercise has a *marker*: a generator that enters the result of each
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, Unpack
 
+from pyredis.course.exercises import typed
 from pyredis.course.exercises.algorithms.exercise import mark_algorithm
 from pyredis.course.exercises.clients.runs import mark_client
 from pyredis.course.exercises.functions import mark_function
@@ -30,7 +30,6 @@ from pyredis.course.exercises.marks import (
     limited_trace,
 )
 from pyredis.course.exercises.model import (
-    VALUE,
     Attack,
     Configure,
     Exercise,
@@ -50,8 +49,6 @@ from pyredis.lab.scenario.tokenizer import show_time
 from pyredis.lab.simulator import Runner
 from pyredis.lab.world.world import US_PER_S
 
-_STUDENT_LINE: Final = re.compile(r"^student +(\S.*)", re.MULTILINE)
-_UNANSWERED: Final = "_"  # replaces the template's question mark, which is not a valid value
 _PREDICTION_SEED: Final = 1
 
 
@@ -76,55 +73,26 @@ def grade_in_steps(
     try:
         for _ in _MARKERS[exercise.kind](exercise, text, sheet):
             yield sheet.result
+    except typed.UnclearError as error:
+        problem = str(error)
+        sheet.set_aside()
     except SubmissionError as error:
         problem = str(error)
     yield sheet.close(problem)
 
 
-def rejected(exercise: Exercise, message: str) -> Grade:
-    """Return the verdict on a submission that has passed no check."""
-    return Sheet(exercise).close(message)
+def not_graded(exercise: Exercise, reason: str) -> Grade:
+    """Return the verdict on a submission that gets no mark."""
+    sheet = Sheet(exercise)
+    sheet.set_aside()
+    return sheet.close(reason)
 
 
 # Answers that are text
 
 
-class _Given(NamedTuple):
-    """A value in a student's file."""
-
-    line: int
-    value: str
-
-
-def _lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield the number and the words of each line that has more than a comment."""
-    for number, line in enumerate(text.splitlines(), 1):
-        if words := line.partition("#")[0].split():
-            yield number, " ".join(words)
-
-
 def _holds(run: Simulation, scenario: str, condition: str) -> bool:
     return not check_condition(parse_condition(scenario, condition), run)
-
-
-def _values(sheet: Sheet, text: str, names: Collection[str]) -> dict[str, _Given]:
-    """Parse lines of the form NAME VALUE, NAME=VALUE or NAME: VALUE. Raises SubmissionError."""
-    found: dict[str, _Given] = {}
-    for number, line in _lines(text):
-        name, _, value = re.sub(r"^([\w-]+) ?[=:] ?", r"\1 ", line).partition(" ")
-        if name not in names:
-            raise _error(sheet, number, f"expected one of {', '.join(names)}, found {name[:40]!r}")
-        if name in found:
-            raise _error(sheet, number, f"{name} is given twice")
-        if not VALUE.fullmatch(value):
-            raise _error(sheet, number, f"expected one word or number after {name}")
-        found[name] = _Given(number, value)
-    return found
-
-
-def _error(sheet: Sheet, line: int, problem: str) -> SubmissionError:
-    """Return an error for a line of the submission."""
-    return SubmissionError(f"{sheet.filename}, line {line}: {problem}")
 
 
 # Configure
@@ -134,11 +102,12 @@ def _mark_settings(exercise: Configure, text: str, sheet: Sheet) -> Iterator[Non
     """Run the cases with the student's settings."""
     values = dict(each.split(" ", 1) for each in exercise.settings)
     first = exercise.text_of(exercise.case[0])
-    for name, (number, value) in _values(sheet, text, values).items():
+    for name, given in typed.values_of(text, sheet.filename, values).items():
+        value = typed.setting(name, given)
         try:
             checked_scenario(f"{first}set {name} {value}", "scenario")
         except ScenarioError as error:
-            raise _error(sheet, number, error.problem) from None
+            raise given.unclear(error.problem) from None
         values[name] = value
     settings = "".join(f"set {name} {value}\n" for name, value in values.items())
     for case, seed in exercise.runs(sheet.secret):
@@ -196,26 +165,29 @@ def _mark_attack(exercise: Attack, text: str, sheet: Sheet) -> Iterator[None]:
 def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
     """Return the exercise's scenario with the student's steps, after checking them."""
     whole = exercise.scenario.strip()
-    lines = list(_lines(text))
+    lines = list(typed.lines_of(text, sheet.filename))
     if not 0 < len(lines) <= exercise.faults:
         raise SubmissionError(
             f"{sheet.filename} must have 1 to {exercise.faults} steps, but has {len(lines)}"
         )
-    end_us = parse_scenario(whole).end_us
-    for number, line in lines:
+    scenario = parse_scenario(whole)
+    end_us = scenario.end_us
+    names = [*scenario.servers, *(load.name for load in scenario.loads)]
+    for given in lines:
+        line = typed.step(given, names)
         words = line.split()
         if len(words) < 3 or words[0] != "at" or words[2] not in exercise.actions:
             actions = ", ".join(exercise.actions)
-            raise _error(sheet, number, f"expected 'at TIME ACTION' with one of {actions}")
+            raise given.unclear(f"expected 'at TIME ACTION' with one of {actions}")
         whole += f"\n{line}"
         try:
             scenario = replace(parse_scenario(whole), source=exercise.name, end_us=end_us)
         except ScenarioError as error:
-            raise _error(sheet, number, error.problem) from None
+            raise given.unclear(error.problem) from None
         step = max(scenario.steps, key=lambda each: each.line)
         if not exercise.after * US_PER_S <= step.time_us <= end_us:
             period = f"{exercise.after}s to {show_time(end_us)}"
-            raise _error(sheet, number, f"expected a time from {period}")
+            raise SubmissionError(f"{given.place}: expected a time from {period}")
     _check_budget(sheet, exercise, scenario)
     return scenario
 
@@ -282,40 +254,74 @@ def _explain_miss(exercise: Attack, attempt: _Attempt) -> Feedback:
 # Predict
 
 
+class _Prediction(NamedTuple):
+    """A student's answers, compared with the run of one task."""
+
+    task: Predict
+    feedback: list[Feedback]  # for each question
+
+    @property
+    def right(self) -> list[bool]:
+        return [not each.message for each in self.feedback]
+
+
 def _mark_prediction(exercise: Predict, text: str, sheet: Sheet) -> Iterator[None]:
     """Run the scenario, and compare each answer with what happened."""
-    if line := _STUDENT_LINE.search(text):
-        named = exercise.for_student(line[1])
-        text = text.replace(line[0], "", 1)
-        if exercise.student not in ("", named.student):
-            raise SubmissionError(
-                f"{sheet.filename} answers the task of {named.student}, not of {exercise.student}"
-            )
-        exercise = named
-    names = [question.name for question in exercise.question]
-    answers = _values(sheet, text.replace(" ?", f" {_UNANSWERED}"), names)
-    scenario = parse_scenario(exercise.drawn_scenario(), exercise.name)
-    with Runner().simulation(scenario, _PREDICTION_SEED) as run:
-        if violations := run.run().violations:
-            raise ExerciseError(f"{exercise.name}: the scenario fails at {violations[0]}")
-        for question in exercise.question:
-            _check_answerable(run, exercise, question)
-            try:
-                answer = _valid_answer(sheet, question, answers.get(question.name))
-            except SubmissionError as error:
-                sheet.add(str(error))
-            else:
-                problem, hint = _judge_answer(run, exercise, question, answer)
-                sheet.add(problem, hint)
+    students, text = typed.split_student(text, sheet.filename)
+    tasks = _tasks_of(exercise, students, sheet.filename)
+    given = typed.values_of(text, sheet.filename, [each.name for each in exercise.question])
+    readings = [_compare(task, given, sheet) for task in tasks]
+    task, feedback = next((each for each in readings if all(each.right)), readings[0])
+    if readings[0].right != readings[-1].right and any(each.message for each in feedback):
+        raise typed.UnclearError(
+            f"{sheet.filename}: the marks depend on how the name is read. Write the line as "
+            f"'student {task.student}', and check that you have answered that task."
+        )
+    for problem, hint in feedback:
+        sheet.add(problem, hint)
     yield
     if wrong := sheet.failed_checks:
-        messages = " ".join(check["message"] for check in wrong)
-        hints = " ".join(check["hint"] for check in wrong)
-        sheet.conclude(messages, hints)
+        messages = [check["message"] for check in wrong]
+        if task.student:
+            messages.append(f"This is the task of {task.student}.")
+        sheet.conclude(" ".join(messages), " ".join(check["hint"] for check in wrong))
     else:
         sheet.conclude("All predictions are right.")
         # The story has the answers, so only a student who has found them gets it.
-        sheet.record(exercise.title, scenario, _PREDICTION_SEED)
+        scenario = parse_scenario(task.drawn_scenario(), task.name)
+        sheet.record(task.title, scenario, _PREDICTION_SEED)
+
+
+def _tasks_of(exercise: Predict, students: list[str], filename: str) -> list[Predict]:
+    """Return the tasks that a file with these names may answer. Raises UnclearError."""
+    if not students or not exercise.parameter:
+        return [exercise]
+    owner = exercise.student
+    allowed = [each for each in students if not owner or typed.is_same_student(each, owner)]
+    if not allowed:
+        raise typed.UnclearError(f"{filename} answers the task of {students[0]}, not of {owner}")
+    return [replace(exercise, student=each) for each in allowed]
+
+
+def _compare(task: Predict, given: dict[str, typed.Line], sheet: Sheet) -> _Prediction:
+    feedback = []
+    scenario = parse_scenario(task.drawn_scenario(), task.name)
+    with Runner().simulation(scenario, _PREDICTION_SEED) as run:
+        if violations := run.run().violations:
+            raise ExerciseError(f"{task.name}: the scenario fails at {violations[0]}")
+        for question in task.question:
+            _check_answerable(run, task, question)
+            if question.name not in given:
+                feedback.append(Feedback(f"{sheet.filename} has no answer for {question.name}."))
+                continue
+            try:
+                answer = typed.answer_to(question, given[question.name])
+            except typed.UnclearError as error:
+                sheet.set_aside()
+                feedback.append(Feedback(str(error)))
+            else:
+                feedback.append(_judge_answer(run, task, question, answer))
+    return _Prediction(task, feedback)
 
 
 def _check_answerable(run: Simulation, exercise: Predict, question: Question) -> None:
@@ -330,18 +336,6 @@ def _check_answerable(run: Simulation, exercise: Predict, question: Question) ->
         raise ExerciseError(f"{exercise.name}: '{question.measure}' does not yield {wanted}")
 
 
-def _valid_answer(sheet: Sheet, question: Question, given: _Given | None) -> str:
-    """Return an answer. Raises SubmissionError if it is missing, or has the wrong form."""
-    if given is None or given.value == _UNANSWERED:
-        raise SubmissionError(f"{sheet.filename} has no answer for {question.name}.")
-    if question.choices:
-        if given.value not in question.choices:
-            raise _error(sheet, given.line, f"expected one of {', '.join(question.choices)}.")
-    elif not re.fullmatch(rf"\d{{1,9}}(\.\d+)?({question.unit})?", given.value):
-        raise _error(sheet, given.line, f"expected a number after {question.name}.")
-    return given.value
-
-
 def _judge_answer(run: Simulation, exercise: Predict, question: Question, answer: str) -> Feedback:
     """Compare a valid answer with the finished run."""
 
@@ -352,7 +346,7 @@ def _judge_answer(run: Simulation, exercise: Predict, question: Question, answer
         if holds("==", answer):
             return Feedback()
         return Feedback(f"{question.name} is not {answer}.", question.hint)
-    number = float(answer.removesuffix(question.unit))
+    number = float(answer)
     highest = number + question.tolerance
     lowest = max(0, number - question.tolerance)
     if not holds("<=", _decimal(highest) + question.unit):

@@ -46,6 +46,7 @@ class Grade(TypedDict):
     """The verdict on one submission. Its messages and notes have no control characters."""
 
     exercise: str
+    graded: bool  # False if a person must look at it, since it may deserve more than its points
     passed: bool  # whether all checks have passed
     points: float
     max_points: float
@@ -116,6 +117,7 @@ class Sheet:
         self._conclusion: Feedback | None = None
         self.result = Grade(
             exercise=exercise.name,
+            graded=True,
             passed=False,
             points=0,
             max_points=round(sum(each.points for each in self._plan), 6),
@@ -158,6 +160,10 @@ class Sheet:
         if seed:
             check["seed"] = seed
         self._on_check(check)
+
+    def set_aside(self) -> None:
+        """Give no mark, because the submission or a part of it cannot be read."""
+        self.result["graded"] = False
 
     def conclude(self, message: str, hint: str = "") -> None:
         """Set the verdict's message and hint. They default to those of the first failed check."""

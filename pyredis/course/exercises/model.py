@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 import hashlib
 import re
+import unicodedata
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -42,6 +43,15 @@ def checked_scenario(text: str, source: str) -> Scenario:
 def parse_condition(scenario: str, condition: str) -> Condition:
     """Parse a condition about the scenario with this text. Raises ScenarioError."""
     return parse_scenario(f"{scenario}\nexpect {condition}", condition).expectations[-1].condition
+
+
+def drawing_name(student: str) -> str:
+    """Return the form of a name from which a task is drawn.
+
+    Case, spacing, the encoding of accents and a comment after the name do not count.
+    """
+    name, _, _ = " ".join(student.lower().split()).partition(" #")
+    return unicodedata.normalize("NFC", name)
 
 
 def derived_seed(*words: str) -> int:
@@ -385,8 +395,8 @@ class Predict(Exercise):
     student: str = ""  # for whom the parameters are drawn
 
     def for_student(self, student: str) -> Predict:
-        """Return the exercise with the parameters of a student. Case and spacing do not count."""
-        return replace(self, student=" ".join(student.lower().split())) if self.parameter else self
+        """Return the exercise with the parameters of a student."""
+        return replace(self, student=drawing_name(student)) if self.parameter else self
 
     def drawn_scenario(self, **fixed: str) -> str:
         """Return the scenario with the student's parameters, except for the ``fixed`` ones."""

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Any, NoReturn
 
 from pyredis.__main__ import main as run_server
-from pyredis.course.exercises.batch import read_submission
+from pyredis.course.exercises.exports import read_submission
 from pyredis.course.exercises.rules import Replacement, defined_rules
 from pyredis.course.exercises.submission import LocalModule, SubmissionError
 

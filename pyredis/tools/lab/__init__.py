@@ -11,7 +11,7 @@
     new mine --from first-failover          copy a scenario to mine.txt
     lesson 1, lesson pitfall/split-brain    open a part of the course
     start vote-rule                         write an exercise's task, and a file to fill in
-    grade vote-rule vote-rule.py            grade a file, or a folder of submissions
+    grade vote-rule vote-rule.py            grade a file, or a class's folder or ZIP
     serve                                   open the sandbox in a browser
     site DIR                                write the sandbox and the course as static files
 

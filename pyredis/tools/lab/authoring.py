@@ -6,7 +6,7 @@ import argparse
 from pathlib import Path
 
 from pyredis.course.exercises import gradescope, specification
-from pyredis.course.exercises.batch import read_submission
+from pyredis.course.exercises.exports import read_submission
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.marks import Sheet
 from pyredis.course.exercises.model import Write

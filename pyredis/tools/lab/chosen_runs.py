@@ -11,10 +11,10 @@ from pathlib import Path
 
 from pyredis.base.printing import echo
 from pyredis.course.exercises.algorithms.exercise import Algorithm, last_events
-from pyredis.course.exercises.batch import read_submission
 from pyredis.course.exercises.clients import runs
 from pyredis.course.exercises.clients.exercise import Client, Trial
 from pyredis.course.exercises.clients.session import Session, loaded
+from pyredis.course.exercises.exports import read_submission
 from pyredis.course.exercises.marks import load_locally
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.story.explanation import overview

@@ -44,11 +44,14 @@ def add_commands(commands: Commands) -> None:
         "--student", default="", metavar="NAME", help="draw a prediction's parameters for this name"
     )
 
-    grade = commands.add_parser("grade", help="grade a solution, or a folder of submissions")
+    grade = commands.add_parser("grade", help="grade a solution, or the submissions of a class")
     grade.set_defaults(run=_grade)
     grade.add_argument("name", help=_NAME_HELP)
     grade.add_argument(
-        "file", type=Path, nargs="?", help="a file, or a folder with a file for each student"
+        "file",
+        type=Path,
+        nargs="?",
+        help="a file, or a class's folder or ZIP, as from Moodle or Canvas",
     )
     grade.add_argument("--level", type=positive_int, help="grade only this level (default: all)")
     grade.add_argument("--json", type=Path, metavar="OUT", help="write the results as JSON")

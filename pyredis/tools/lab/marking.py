@@ -1,8 +1,9 @@
-"""``pyredis lab grade``: the marks of one file or of a folder, on the terminal and in files."""
+"""``pyredis lab grade``: the marks of one file or of a class, on the terminal and in files."""
 
 from __future__ import annotations
 
 import argparse
+import re
 import shlex
 import sys
 import textwrap
@@ -13,8 +14,9 @@ from pyredis.base.printing import echo, escaped
 from pyredis.base.system.text import read_bytes
 from pyredis.course.exercises import batch, gradescope
 from pyredis.course.exercises.algorithms.exercise import Algorithm
-from pyredis.course.exercises.batch import FileGrader, Submission
+from pyredis.course.exercises.batch import FileGrader
 from pyredis.course.exercises.clients.exercise import Client
+from pyredis.course.exercises.exports import Submission, is_export, read_export, read_file
 from pyredis.course.exercises.isolation import Limits
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.marks import Check, Grade, printable
@@ -30,24 +32,28 @@ _SECRET_MIN = 16  # characters; results show the seeds, from which a short secre
 
 
 def give_marks(options: argparse.Namespace) -> int:
-    """Grade a file or a folder, and return the exit status. Raises LabError or ExerciseError.
+    """Grade a file or a class, and return the exit status. Raises LabError or ExerciseError.
 
-    For a folder, the status is 0 even if submissions have failed.
+    The status is 2 if a submission is not graded. For a class, it is 0 even if some have failed.
     """
     path: Path = options.file
-    grader = make_grader(options, explains=not path.is_dir() or options.pages is not None)
+    grader = make_grader(options, explains=not is_export(path) or options.pages is not None)
     if not path.exists():
         raise LabError(f"{path} does not exist ('pyredis lab start {options.name}' creates a file)")
-    if path.is_dir():
-        submissions, ignored = _read_folder(grader, options)
+    if is_export(path):
+        submissions = _read_class(grader, options)
         _prepare_outputs(options)
-        _write_tables(options, _grade_folder(grader, submissions, ignored, options))
-        return 0
+        grades = _grade_class(grader, submissions, options)
+        _write_tables(options, grades)
+        return 0 if all(grade["graded"] for _, grade in grades) else 2
     _prepare_outputs(options)
-    grade = _grade_file(grader, path, options.pages or path.parent)
-    _write_tables(options, {path.stem: grade})
+    submission = read_file(path)
+    grade = _grade_file(grader, submission, path, options.pages or path.parent)
+    _write_tables(options, [(submission, grade)])
     if options.gradescope is not None:
         write_file(options.gradescope, gradescope.as_results(grade).encode())
+    if not grade["graded"]:
+        return 2
     return 0 if grade["passed"] else 1
 
 
@@ -102,7 +108,7 @@ def _prepare_outputs(options: argparse.Namespace) -> None:
             write_file(output, b"")
 
 
-def _write_tables(options: argparse.Namespace, grades: dict[str, Grade]) -> None:
+def _write_tables(options: argparse.Namespace, grades: list[tuple[Submission, Grade]]) -> None:
     if options.json is not None:
         write_file(options.json, batch.as_json(grades).encode())
     if options.csv is not None:
@@ -112,10 +118,9 @@ def _write_tables(options: argparse.Namespace, grades: dict[str, Grade]) -> None
 # One file
 
 
-def _grade_file(grader: FileGrader, path: Path, pages: Path) -> Grade:
+def _grade_file(grader: FileGrader, submission: Submission, path: Path, pages: Path) -> Grade:
     """Grade one submission, and print the verdict for its author."""
     print(escaped(grader.exercise.title), flush=True)
-    submission = batch.read(path, path.stem)
     if mistake := grader.quick_check(submission):
         print(f"\n{_wrapped(mistake)}\nThe marks and the whole report follow.\n", flush=True)
     grade, warnings = grader.grade(submission, _print_check)
@@ -143,6 +148,9 @@ def _print_check(check: Check) -> None:
 
 
 def _print_verdict(grade: Grade) -> None:
+    if not grade["graded"]:
+        print("\n" + _wrapped(f"Not graded. {grade['message']}"))
+        return
     verdict = "Passed" if grade["passed"] else "Not passed"
     print("\n" + _wrapped(f"{verdict}. {grade['message']}"))
     print(f"\nPoints: {_points(grade)}")
@@ -170,7 +178,7 @@ def _print_how_to_repeat(exercise: Exercise, grade: Grade, path: Path, pages: Pa
 
 
 def _points(grade: Grade) -> str:
-    return f"{grade['points']:g} of {grade['max_points']:g}"
+    return f"{grade['points']:g} of {grade['max_points']:g}" if grade["graded"] else ""
 
 
 def _wrapped(text: str) -> str:
@@ -187,13 +195,11 @@ def _write_page(path: Path, grade: Grade) -> bool:
     return True
 
 
-# A folder
+# A class
 
 
-def _read_folder(
-    grader: FileGrader, options: argparse.Namespace
-) -> tuple[list[Submission], list[Path]]:
-    """Return the submissions and the ignored files, if it is safe to grade them."""
+def _read_class(grader: FileGrader, options: argparse.Namespace) -> list[Submission]:
+    """Return the submissions in a folder or a ZIP, if it is safe to grade them."""
     if options.gradescope:
         raise LabError("--gradescope writes the results of one file, not of a folder")
     if not options.unconfined and not grader.is_confined():
@@ -202,44 +208,46 @@ def _read_folder(
             "your files and the marks. Grade on Linux, or accept that with --unconfined"
         )
     try:
-        return batch.read_folder(options.file, grader.exercise)
+        submissions, ignored = read_export(options.file, grader.exercise)
     except OSError as error:
-        raise LabError(f"{error.filename}: {error.strerror}") from error
-
-
-def _grade_folder(
-    grader: FileGrader,
-    submissions: list[Submission],
-    ignored: list[Path],
-    options: argparse.Namespace,
-) -> dict[str, Grade]:
-    """Grade a folder of submissions, and print a table of the results."""
-    for path in ignored:
-        print(f"Ignored: {printable(str(path))}", file=sys.stderr)
+        raise LabError(f"cannot read {options.file}: {error.strerror}") from error
+    for name in ignored:
+        print(f"Ignored: {printable(name)}", file=sys.stderr)
     if not submissions:
-        raise LabError(f"{options.file} has no {grader.exercise.suffix} files and no folders")
-    grades = {}
+        raise LabError(f"{options.file} has no submissions")
+    return submissions
+
+
+def _grade_class(
+    grader: FileGrader, submissions: list[Submission], options: argparse.Namespace
+) -> list[tuple[Submission, Grade]]:
+    """Grade the submissions, and print a table of the results."""
+    grades = []
     warnings = set()
     if _has_parameters(grader.exercise) and not grader.is_personal:
         warnings.add("Without --personal, a copy of another student's prediction passes.")
     results = track(grader.grade_all(submissions, options.jobs or 1), len(submissions), "grading")
     for submission, graded in zip(submissions, results, strict=True):
         if graded.grade["stories"]:
-            _write_page(options.pages / f"{submission.student}.html", graded.grade)
+            # In a ZIP, a name can have characters that no file may have, or a drive's colon.
+            name = re.sub(r'[<>:"|?*]', "_", printable(_label(submission))).replace("\\", "_")
+            _write_page(options.pages / f"{name}.html", graded.grade)
         graded.grade["stories"] = []  # They are too large to be kept for a whole class.
-        grades[submission.student] = graded.grade
+        grades.append((submission, graded.grade))
         warnings.update(graded.warnings)
     for warning in sorted(warnings):
         print(warning, file=sys.stderr)
-    rows = (
-        (
-            printable(student),
-            "passed" if each["passed"] else "failed",
-            _points(each),
-            each["message"],
-        )
-        for student, each in grades.items()
-    )
+    rows = [
+        (printable(_label(submission)), batch.result_of(grade), _points(grade), grade["message"])
+        for submission, grade in grades
+    ]
     print_table(("student", "result", "points", "message"), rows)
-    print(f"\n{sum(each['passed'] for each in grades.values())} of {len(grades)} passed")
+    summary = f"{sum(grade['passed'] for _, grade in grades)} of {len(grades)} passed"
+    set_aside = sum(not grade["graded"] for _, grade in grades)
+    print(f"\n{summary}; {set_aside} not graded" if set_aside else f"\n{summary}")
     return grades
+
+
+def _label(submission: Submission) -> str:
+    name, identifier = submission.student
+    return name if identifier in ("", name) else f"{name} ({identifier})"

@@ -18,7 +18,7 @@ def own_functions(path: Path, *, reports_calls: bool) -> Iterator[None]:
     What the functions print, and how often they were called, goes to standard error. Raises
     LabError if a function fails.
     """
-    from pyredis.course.exercises.batch import read_submission
+    from pyredis.course.exercises.exports import read_submission
     from pyredis.course.exercises.rules import Replacement, defined_rules
     from pyredis.course.exercises.submission import LocalModule, SubmissionError
 

@@ -61,11 +61,16 @@ def fill(folder: Path) -> dict[str, str]:
         (folder / name).write_text(SOLUTION)
     (folder / "ada.py").write_text(f"print('hello')\n{SOLUTION}", "utf-8-sig")
     (folder / "huge.py").write_text("#" * 100_000)
-    (folder / "latin.py").write_bytes(b"# \xe9")
+    (folder / "latin.py").write_bytes(b"\xe9 = 1")
     expected = {name: message for name, (_, message) in cases.items()}
-    expected |= {"absent": "there is no file", "huge": "larger than 64 kB", "latin": "UTF-8"}
+    expected |= {
+        "absent": "no .py file",
+        "notes": "only notes.pdf",
+        "huge": "larger than 64 kB",
+        "latin": "UTF-8",
+    }
     if system.IS_LINUX:
         (folder / "link.py").symlink_to(folder / "ada.py")
         os.mkfifo(folder / "pipe.py")
-        expected |= {"link": "symbolic link", "pipe": "there is no file"}
+        expected |= {"link": "symbolic link", "pipe": "no regular file"}
     return expected

@@ -67,7 +67,7 @@ def test_a_secret_changes_the_seeds_of_each_exercise_and_the_results_do_not_show
 def test_a_prediction_is_drawn_for_the_address_of_the_student(tmp_path: Path) -> None:
     install(tmp_path, "--personal", "predict-lag")
     gradescope.main(tmp_path)
-    assert results(tmp_path)["output"] == "Hand in one file, predict-lag.txt."
+    assert results(tmp_path)["output"].endswith("hand in again:\n\nthere is no .txt file")
     (tmp_path / "submission/predict-lag.txt").write_text("student bob@example.org\nlost 1")
     gradescope.main(tmp_path)
     assert results(tmp_path)["score"] == 0

@@ -17,7 +17,8 @@ import pytest
 from pyredis.base import system
 from pyredis.base.system import limits
 from pyredis.course.exercises import batch, isolation
-from pyredis.course.exercises.grading import grade, grade_in_steps, rejected
+from pyredis.course.exercises.exports import Student, Submission
+from pyredis.course.exercises.grading import grade, grade_in_steps, not_graded
 from pyredis.course.exercises.isolation import Limits, isolated, limited_steps
 from pyredis.course.exercises.library import find_exercise, path_of
 from pyredis.course.exercises.submission import LocalModule, SubmissionError
@@ -92,22 +93,6 @@ def test_a_function_in_another_process_is_graded_alike() -> None:
     assert there == grade(exercise, text, explain=False)
 
 
-@pytest.mark.parametrize(
-    ("name", "encoding", "read"),
-    [("a.py", "latin-1", "é"), ("a.txt", "utf-16", "é"), ("a.txt", "latin-1", "\ufffd")],
-)
-def test_an_encoding_costs_no_marks(tmp_path: Path, name: str, encoding: str, read: str) -> None:
-    (tmp_path / name).write_bytes("# coding: latin-1\n# é\n".encode(encoding))
-    assert batch.read_submission(tmp_path / name) == f"# coding: latin-1\n# {read}\n"
-
-
-@pytest.mark.parametrize("coding", ["nonsense", "rot13", "ascii", "utf-16"])
-def test_a_wrong_coding_line_is_refused(tmp_path: Path, coding: str) -> None:
-    (tmp_path / "a.py").write_bytes(f"# coding: {coding}\n\xff".encode("latin-1").ljust(31))
-    with pytest.raises(SubmissionError, match="UTF-8"):
-        batch.read_submission(tmp_path / "a.py")
-
-
 @pytest.mark.slow
 def test_a_folder_is_graded_whatever_its_submissions_do(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -117,10 +102,9 @@ def test_a_folder_is_graded_whatever_its_submissions_do(
     short.write_text("[[case]]".join(path_of("hash-slots").read_text().split("[[case]]")[:2]))
     options = ["--json", str(tmp_path / "r.json"), "--csv", str(tmp_path / "r.csv"), "--cpu", "2"]
     options += ["--jobs", "2", *([] if system.IS_LINUX else ["--unconfined"])]
-    assert main(["grade", str(short), str(folder), *options]) == 0
+    assert main(["grade", str(short), str(folder), *options]) == 2
     printed = capsys.readouterr()
     assert f"4 of {len(expected) + 4} passed" in printed.out
-    assert f"Ignored: {folder / 'notes.pdf'}\nIgnored: {folder / 'zoe/draft.py'}\n" in printed.err
     assert (folder / "zed.py").read_text() == SOLUTION
     results = {each["student"]: each for each in json.loads((tmp_path / "r.json").read_text())}
     assert {name for name, each in results.items() if each["points"]} == {"ada", "zoe", "zed", "K"}
@@ -128,7 +112,9 @@ def test_a_folder_is_graded_whatever_its_submissions_do(
         assert any(part in results[name]["message"] for part in message.split("|")), results[name]
     with (tmp_path / "r.csv").open(encoding="utf-8-sig", newline="") as file:
         rows = {row["student"]: row["passed"] for row in csv.DictReader(file)}
-    assert rows == {name: str(int(each["passed"])) for name, each in results.items()}
+    assert rows == {
+        name: {True: "1", False: "0", None: ""}[each["passed"]] for name, each in results.items()
+    }
 
 
 @pytest.mark.slow
@@ -175,7 +161,8 @@ def test_values_and_a_library_cross_to_another_process() -> None:
 
 @pytest.mark.parametrize("text", ["=1+1", "+1", "-1", "@SUM(A1)", " =1", "\t=1", "\r=1", "a;=1"])
 def test_no_csv_cell_is_a_formula(text: str) -> None:
-    table = batch.as_csv({text: rejected(find_exercise("predict-lag"), text)})
+    submission = Submission(Student(text), text)
+    table = batch.as_csv([(submission, not_graded(find_exercise("predict-lag"), text))])
     _, row = csv.reader(table.splitlines())
     cells = [part.lstrip() for cell in row for part in cell.split(";")]
     assert not [cell for cell in cells if cell.startswith(("=", "+", "-", "@"))]

@@ -15,6 +15,7 @@ from pyredis.course.exercises.clients.applications import Conditions, Lock
 from pyredis.course.exercises.clients.calls import Call
 from pyredis.course.exercises.clients.exercise import Client
 from pyredis.course.exercises.clients.session import Session, loaded
+from pyredis.course.exercises.exports import Student, Submission
 from pyredis.course.exercises.grading import grade
 from pyredis.course.exercises.library import CATALOG, all_exercises, find_exercise
 from pyredis.course.exercises.marks import Check, load_locally
@@ -239,7 +240,7 @@ async def increment():
     exercise = replace(exercise, level=tuple(replace(e, runs=1) for e in exercise.level[:2]))
     seen: list[Check] = []
     grader = batch.FileGrader(exercise, explain=False)
-    verdict = grader.grade(batch.Submission("own", "own.py", code), seen.append).grade
+    verdict = grader.grade(Submission(Student("own"), "own.py", code), seen.append).grade
     assert [each["passed"] for each in verdict["checks"]] == [True, False]
     assert seen[0] == verdict["checks"][0]
     assert says in verdict["message"]

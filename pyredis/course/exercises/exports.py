@@ -1,0 +1,275 @@
+"""Finding each student's answer in a folder or a ZIP, as a learning platform exports them.
+
+The first part of a path tells whose file it is:
+
+    Ada Lovelace_4101_assignsubmission_file/answer.py    Moodle, with folders
+    Ada Lovelace_4101_assignsubmission_file_answer.py    Moodle, without them
+    lovelaceada_LATE_101_9001_answer.py                  Canvas: the user's ID, then the file's
+    ada/answer.py, ada.py                                sorted by hand
+
+A ZIP is never unpacked: only the answers are read, into memory.
+"""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+import stat
+import unicodedata
+import zipfile
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from pathlib import Path
+from typing import BinaryIO, Final, NamedTuple, cast
+
+from pyredis.base.system.text import has_suffix, is_hidden, read_bytes, read_text
+from pyredis.course.exercises.model import Exercise
+from pyredis.course.exercises.submission import SubmissionError
+
+SIZE_MAX: Final = 64 * 1024  # bytes of an answer
+_OWN_ZIP_MAX: Final = 10_000_000  # bytes of a ZIP that a student has handed in
+_EXPORT_MAX: Final = 1_000_000_000  # bytes of a class's ZIP
+_FILES_MAX: Final = 100_000
+_UTF8_NAME: Final = 0x800  # a flag of a ZIP's entry
+_ZIP_ERRORS: Final = (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, ValueError)
+_PLATFORMS: Final = (
+    re.compile(r"(?P<name>.+?)(?:_(?P<id>\d+))?_assignsubmission_[a-z]+(?:_(?P<file>.*))?"),
+    re.compile(
+        r"(?:(?P<name>[^ .]*?)_)??(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
+        r"(?:\d+_|(?=(?:text|link)\.html$))(?P<file>.+)"
+    ),
+)
+_COPY_NUMBER: Final = r"(?: ?\(\d+\))?"  # which a browser adds to a second download
+
+
+class Student(NamedTuple):
+    """A student, as the names of the files give them."""
+
+    name: str
+    id: str = ""  # the platform's identifier
+
+
+class Submission(NamedTuple):
+    """A student's answer, as it was before any submission ran."""
+
+    student: Student
+    filename: str
+    text: str = ""
+    problem: str = ""  # why it cannot be graded
+
+
+class _Entry(NamedTuple):
+    """A file or a folder."""
+
+    parts: tuple[str, ...]
+    open: Callable[[], BinaryIO] | None  # None for a folder; it raises OSError
+
+    @property
+    def name(self) -> str:
+        return self.parts[-1]
+
+
+def is_export(path: Path) -> bool:
+    """Return whether a path names the submissions of a class, rather than one file."""
+    return path.is_dir() or has_suffix(path.name, ".zip")
+
+
+def read_export(path: Path, exercise: Exercise) -> tuple[list[Submission], list[str]]:
+    """Return a submission for each student, and the files that are nobody's. Raises OSError."""
+    if path.is_dir():
+        return _by_student(_listed(_walk(path)), exercise)
+    if path.stat().st_size > _EXPORT_MAX:
+        raise OSError(0, f"it is larger than {_EXPORT_MAX // 10**9} GB; unpack it")
+    with path.open("rb") as file:
+        return _by_student(_listed(_members(file)), exercise)
+
+
+def read_upload(folder: Path, student: Student, exercise: Exercise) -> Submission:
+    """Return the answer among all that one student has handed in. Raises OSError."""
+    return _choose(student, _listed(_walk(folder)), exercise)
+
+
+def read_file(path: Path) -> Submission:
+    """Return the answer in one file, whose name tells the student."""
+    entry = _Entry((path.name,), partial(_open_file, path.resolve()))
+    student, _ = _owner(entry)
+    return _read(student, entry)
+
+
+def read_submission(path: Path) -> str:
+    """Return the text of a student's file. Raises SubmissionError."""
+    submission = read_file(path)
+    if submission.problem:
+        raise SubmissionError(submission.problem)
+    return submission.text
+
+
+# Whose files they are
+
+
+def _by_student(entries: list[_Entry], exercise: Exercise) -> tuple[list[Submission], list[str]]:
+    files: dict[Student, list[_Entry]] = {}
+    ignored = []
+    for entry in _unwrapped(entries, exercise):
+        student, own = _owner(entry)
+        is_table = len(entry.parts) == 1 and entry.name.lower().endswith((".csv", ".json"))
+        if is_table and not student.id:  # such as the marks of an earlier run
+            ignored.append(entry.name)
+        else:
+            files.setdefault(student, []).append(own)
+    return [_choose(each, files[each], exercise) for each in sorted(files)], ignored
+
+
+def _unwrapped(entries: list[_Entry], exercise: Exercise) -> list[_Entry]:
+    """Remove the folders around a whole class, which packing and unpacking add."""
+    while len({each.parts[0] for each in entries}) == 1 and not _on_platform(entries[0].parts[0]):
+        inner = [each._replace(parts=each.parts[1:]) for each in entries if each.parts[1:]]
+        answers = [each for each in inner if has_suffix(each.name, exercise.suffix)]
+        is_one_student = len(answers) < 2 or any(
+            _is_named(each.parts[0], exercise) for each in inner
+        )
+        if is_one_student and not any(_on_platform(part) for each in inner for part in each.parts):
+            break
+        entries = inner
+    return entries
+
+
+def _on_platform(name: str) -> re.Match[str] | None:
+    return next(filter(None, (pattern.fullmatch(name) for pattern in _PLATFORMS)), None)
+
+
+def _owner(entry: _Entry) -> tuple[Student, _Entry]:
+    """Return whose entry it is, and the entry under the name that the student has given it."""
+    first, *rest = entry.parts
+    name = unicodedata.normalize("NFC", first)
+    if found := _on_platform(name):
+        student = Student(found["name"] or found["id"], found["id"] or "")
+        return student, entry._replace(parts=tuple(rest) or (found["file"] or first,))
+    if entry.open is not None and not rest:
+        name = re.sub(rf"(?i){_COPY_NUMBER}(?:\.py|\.txt|\.failure)?\.\w+$", "", name)
+    return Student(name), entry
+
+
+# Which file is the answer
+
+
+def _choose(student: Student, entries: list[_Entry], exercise: Exercise) -> Submission:
+    """Read the only file of the right type, or among several the one with the exercise's name."""
+    files = [each for each in entries if each.open is not None]
+    candidates = _of_type(files, exercise.suffix)
+    if not candidates and len(archives := _of_type(files, ".zip")) == 1:
+        try:
+            files = _listed(_members(io.BytesIO(_content(archives[0], _OWN_ZIP_MAX))))
+        except OSError as error:
+            return _unreadable(student, archives[0], error)
+        candidates = _of_type([each for each in files if each.open is not None], exercise.suffix)
+    if not candidates:
+        only = f", only {_names(files)}" if files else ""
+        return Submission(student, "", problem=f"there is no {exercise.suffix} file{only}")
+    first, *others = [each for each in candidates if _is_named(each.name, exercise)] or candidates
+    submission = _read(student, first)
+    if any(_read(student, each).text != submission.text for each in others):
+        problem = f"there are several answers, {_names([first, *others])}; keep one"
+        return Submission(student, "", problem=problem)
+    if not submission.problem and not submission.text.strip():
+        return submission._replace(problem=f"{first.name} is empty")
+    return submission
+
+
+def _of_type(files: list[_Entry], suffix: str) -> list[_Entry]:
+    # Notepad appends .txt to the name that is typed.
+    return [each for each in files if each.name.lower().endswith((suffix, f"{suffix}.txt"))]
+
+
+def _is_named(name: str, exercise: Exercise) -> bool:
+    """Return whether a file has the exercise's name, or is a numbered copy of such a file."""
+    stem = "[-_ ]?".join(map(re.escape, re.split("[-_]", exercise.name)))
+    pattern = rf"{stem}(?:-\d+)?{_COPY_NUMBER}{re.escape(exercise.suffix)}(?:\.txt)?"
+    return re.fullmatch(pattern, name, re.IGNORECASE) is not None
+
+
+def _names(files: list[_Entry]) -> str:
+    shown = ", ".join("/".join(each.parts) for each in files[:3])
+    return shown if len(files) <= 3 else f"{shown} and {len(files) - 3} more"
+
+
+def _read(student: Student, entry: _Entry) -> Submission:
+    try:
+        text = read_text(io.BytesIO(_content(entry, SIZE_MAX)), "replace")
+    except OSError as error:
+        return _unreadable(student, entry, error)
+    for number, line in enumerate(text.split("\n"), 1):
+        if "\ufffd" in line.partition("#")[0]:  # In a comment, a wrong letter does no harm.
+            shown = line.strip()[:40].replace("\ufffd", "?")
+            problem = f"{entry.name}, line {number}: {shown!r} is not valid UTF-8; save it as UTF-8"
+            return Submission(student, entry.name, problem=problem)
+    return Submission(student, entry.name, text)
+
+
+def _content(entry: _Entry, size_max: int) -> bytes:
+    assert entry.open is not None
+    try:
+        with entry.open() as file:
+            return read_bytes(file, size_max)
+    except _ZIP_ERRORS as error:
+        raise OSError(0, "its ZIP is damaged or encrypted") from error
+
+
+def _unreadable(student: Student, entry: _Entry, error: OSError) -> Submission:
+    return Submission(student, entry.name, problem=f"cannot read {entry.name}: {error.strerror}")
+
+
+# Folders and ZIPs
+
+
+def _listed(entries: Iterator[_Entry]) -> list[_Entry]:
+    found = list(islice(entries, _FILES_MAX + 1))
+    if len(found) > _FILES_MAX:
+        raise OSError(0, f"it has more than {_FILES_MAX:,} files")
+    return [each for each in found if each.parts and not any(map(is_hidden, each.parts))]
+
+
+def _walk(root: Path) -> Iterator[_Entry]:
+    """Yield all that is below a folder, without following symbolic links."""
+    os.listdir(root)  # ``os.walk`` would pass over an error here.
+    for folder, folders, files in os.walk(root):
+        folders[:] = sorted(name for name in folders if not is_hidden(name))
+        parts = Path(folder).relative_to(root).parts
+        yield from (_Entry((*parts, name), None) for name in folders)
+        for name in sorted(files):
+            yield _Entry((*parts, name), partial(_open_file, Path(folder, name)))
+
+
+def _open_file(path: Path) -> BinaryIO:
+    if path.is_symlink():  # It could point to another student's file, or to the secret.
+        raise OSError(0, "it is a symbolic link")
+    if not stat.S_ISREG(path.stat().st_mode):  # Reading a pipe or a device might never end.
+        raise OSError(0, "it is no regular file")
+    return path.open("rb")
+
+
+def _members(file: BinaryIO) -> Iterator[_Entry]:
+    try:
+        archive = zipfile.ZipFile(file)
+    except _ZIP_ERRORS as error:
+        raise OSError(0, "it is no ZIP, or is damaged") from error
+    for member in archive.infolist():
+        name = member.filename.replace("\\", "/")  # as Windows PowerShell writes it
+        if not member.flag_bits & _UTF8_NAME:  # Many programs write UTF-8 without saying so.
+            with suppress(UnicodeError):
+                name = name.encode("cp437").decode()
+        parts = tuple(part for part in name.split("/") if part not in ("", ".", ".."))
+        yield _Entry(parts, None if name.endswith("/") else partial(_open_member, archive, member))
+
+
+def _open_member(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> BinaryIO:
+    if stat.S_ISLNK(member.external_attr >> 16):
+        raise OSError(0, "it is a symbolic link")
+    if member.compress_type not in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED):
+        # For the other methods, ``zipfile`` does not limit how much one read unpacks.
+        raise OSError(0, "its ZIP has an unusual compression; unpack it")
+    return cast(BinaryIO, archive.open(member))
