@@ -24,12 +24,13 @@ from pyredis.base.quorum import majority
 from pyredis.base.system import processes
 from pyredis.base.system.interpreter import python_command
 from pyredis.base.system.replacing import PRIVATE, replace_file
+from pyredis.base.system.text import as_bytes, read_text, read_utf8
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.manifest import SUFFIX, ManifestError
 from pyredis.persistence.aof.position import Position
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError, Target
 from pyredis.protocol.client.info import parse_info, parse_pairs
-from pyredis.protocol.quoting import quote
+from pyredis.protocol.quoting import quote, split_lines
 from pyredis.replication.copies import wait_limit_ms
 from pyredis.tools.cluster import rejoin
 from pyredis.tools.cluster.views import View, read_view
@@ -294,7 +295,7 @@ def informed_sentinels(
 
 def _wait_for_primary(settings: Settings) -> str:
     """Return the name of the primary, once this node may start. Raises OSError or ManifestError."""
-    manifest = next(Path().glob(f"appendonlydir/*{SUFFIX}"), None)
+    manifest = next(Path().glob(f"appendonlydir/[!.]*{SUFFIX}"), None)
     has_data = any(Path().glob(f"*/*{SUFFIX}")) or any(Path().glob("*.rdb"))
     own = position.read(manifest) if manifest else None  # restored data has none, and always wins
     since_s = None
@@ -341,7 +342,7 @@ def ask_peers(settings: Settings) -> tuple[int, View] | None:
 def _rejoin(settings: Settings) -> None:
     """Write ``nodes.conf``, if this node is a member of a cluster without knowing it."""
     path = Path("nodes.conf")
-    if path.exists() and path.read_text("utf-8").count("@") > 1:  # it knows other nodes
+    if path.exists() and read_text(path, "surrogateescape").count("@") > 1:  # it knows other nodes
         return
     is_member = False
     while True:
@@ -439,9 +440,13 @@ def sentinel_lines(
     return [*state, *own]
 
 
+def _read(path: Path) -> list[str]:
+    return [line.decode("utf-8", "surrogateescape") for line in split_lines(read_utf8(path))]
+
+
 def _write(path: Path, lines: Iterable[str], comment: str = _GENERATED) -> None:
     """Replace a file atomically. Only its owner may read it, since it has the password."""
-    replace_file(path, [(comment + "\n".join(lines) + "\n").encode()], mode=PRIVATE)
+    replace_file(path, [as_bytes(comment + "\n".join(lines) + "\n")], mode=PRIVATE)
 
 
 # The commands
@@ -470,11 +475,11 @@ def _configure_sentinel(settings: Settings) -> Path:
     template = settings.config_dir / "sentinel.conf"
     if path == template.absolute():
         raise ToolError("The working directory must not be PYREDIS_CONFIG_DIR.")
-    old = path.read_text("utf-8").splitlines() if path.exists() else []
+    old = _read(path) if path.exists() else []
     answers = []
     if not old:
         answers = ask_sentinels(settings) or ask_first_primary(settings)
-    _write(path, sentinel_lines(settings, template.read_text("utf-8").splitlines(), old, answers))
+    _write(path, sentinel_lines(settings, _read(template), old, answers))
     return path
 
 

@@ -18,6 +18,7 @@ from typing import Final
 
 from pyredis.base.system.files import FileLock
 from pyredis.base.system.replacing import PRIVATE, replace_file
+from pyredis.base.system.text import as_bytes, files_in, is_hidden, read_text
 from pyredis.config.config import Config
 from pyredis.local import NodeSpec
 from pyredis.persistence.aof.manifest import ManifestError, decode
@@ -80,9 +81,9 @@ def _check_shape(folder: Path, group: Description) -> None:
                 f"{folder} holds a group whose files contain its addresses. To start that group: "
                 f"pyredis up {shape} --keep {shlex.quote(str(folder))}{login}"
             )
-    elif any(folder.glob("*.incr.aof")):
+    elif any(files_in(folder, ".incr.aof")):
         raise ToolError(f"{folder} is a part of the data. Give --keep {folder.parent}")
-    elif group.kind and any(not each.name.startswith(".") for each in folder.iterdir()):
+    elif group.kind and any(not is_hidden(each.name) for each in folder.iterdir()):
         raise ToolError(f"{folder} has files, but no group; a new group needs an empty directory")
 
 
@@ -152,11 +153,11 @@ def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
                 _begin_aof(snapshot, single_aof, aof)
             else:
                 _set_aside(snapshot, aof)
-    elif other := next(folder.glob("*/*.incr.aof"), None):
+    elif other := next(folder.glob("*/[!.]*.incr.aof"), None):
         name, *_ = other.name.rsplit(".", 3)
         raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
     elif not snapshot.exists():
-        for other in folder.glob("*.rdb"):
+        for other in files_in(folder, ".rdb"):
             if not other.match("temp-*"):  # A crash leaves such an incomplete file.
                 raise _unread(other, "--dbfilename", other.name)
     elif has_aof:
@@ -235,11 +236,11 @@ def _update_bus_addresses(path: Path, nodes: Sequence[NodeSpec]) -> None:
     """
     if not path.exists():
         return
-    old = new = path.read_text("utf-8")
+    old = new = read_text(path, "surrogateescape")
     for node in nodes:
         new = re.sub(rf"(?m)^{node.run_id} [\d.]+:", f"{node.run_id} {node.host}:", new)
     if new != old:
-        replace_file(path, [new.encode()])
+        replace_file(path, [as_bytes(new)])
 
 
 # The results of failovers, which a group with Sentinels records in its configuration files

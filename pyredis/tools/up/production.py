@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from pyredis.base.system.replacing import PRIVATE, replace_file
+from pyredis.base.system.text import read_text
 from pyredis.config.kinds import quoted
 from pyredis.local import NodeSpec
 from pyredis.protocol.client.blocking import Target
@@ -120,7 +121,7 @@ def _load_passwords(folder: Path) -> dict[str, str]:
     if not path.exists():
         passwords = {user: secrets.token_hex(16) for user in _SERVER_USERS}
         replace_file(path, [json.dumps(passwords, indent=2).encode()], mode=PRIVATE)
-    found: dict[str, str] = json.loads(path.read_text("utf-8"))
+    found: dict[str, str] = json.loads(read_text(path))
     return found
 
 
