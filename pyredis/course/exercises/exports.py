@@ -36,12 +36,12 @@ _EXPORT_MAX: Final = 1_000_000_000  # bytes of a class's ZIP
 _FILES_MAX: Final = 100_000
 _UTF8_NAME: Final = 0x800  # a flag of a ZIP's entry
 _ZIP_ERRORS: Final = (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, ValueError)
-_PLATFORMS: Final = (
-    re.compile(r"(?P<name>.+?)(?:_(?P<id>\d+))?_assignsubmission_[a-z]+(?:_(?P<file>.*))?"),
-    re.compile(
-        r"(?:(?P<name>[^ .]*?)_)??(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
-        r"(?:\d+_|(?=(?:text|link)\.html$))(?P<file>.+)"
-    ),
+_MOODLE: Final = re.compile(
+    r"(?P<name>.+?)(?:_(?P<id>\d+))?_assignsubmission_[a-z]+(?:_(?P<file>.*))?"
+)
+_CANVAS: Final = re.compile(
+    r"(?!\d)(?:(?P<name>[^ .]+?)_)??(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
+    r"(?:\d+_|(?=(?:text|link)\.html$))(?P<file>.+)"
 )
 _COPY_NUMBER: Final = r"(?: ?\(\d+\))?"  # which a browser adds to a second download
 
@@ -71,6 +71,10 @@ class _Entry(NamedTuple):
     @property
     def name(self) -> str:
         return self.parts[-1]
+
+    @property
+    def is_top_file(self) -> bool:
+        return self.open is not None and len(self.parts) == 1
 
 
 def is_export(path: Path) -> bool:
@@ -116,7 +120,7 @@ def _by_student(entries: list[_Entry], exercise: Exercise) -> tuple[list[Submiss
     ignored = []
     for entry in _unwrapped(entries, exercise):
         student, own = _owner(entry)
-        is_table = len(entry.parts) == 1 and entry.name.lower().endswith((".csv", ".json"))
+        is_table = entry.is_top_file and entry.name.lower().endswith((".csv", ".json"))
         if is_table and not student.id:  # such as the marks of an earlier run
             ignored.append(entry.name)
         else:
@@ -126,30 +130,31 @@ def _by_student(entries: list[_Entry], exercise: Exercise) -> tuple[list[Submiss
 
 def _unwrapped(entries: list[_Entry], exercise: Exercise) -> list[_Entry]:
     """Remove the folders around a whole class, which packing and unpacking add."""
-    while len({each.parts[0] for each in entries}) == 1 and not _on_platform(entries[0].parts[0]):
+    while len({each.parts[0] for each in entries}) == 1 and not _on_platform(entries[0]):
         inner = [each._replace(parts=each.parts[1:]) for each in entries if each.parts[1:]]
         answers = [each for each in inner if has_suffix(each.name, exercise.suffix)]
         is_one_student = len(answers) < 2 or any(
             _is_named(each.parts[0], exercise) for each in inner
         )
-        if is_one_student and not any(_on_platform(part) for each in inner for part in each.parts):
+        if is_one_student and not any(map(_on_platform, inner)):
             break
         entries = inner
     return entries
 
 
-def _on_platform(name: str) -> re.Match[str] | None:
-    return next(filter(None, (pattern.fullmatch(name) for pattern in _PLATFORMS)), None)
+def _on_platform(entry: _Entry) -> re.Match[str] | None:
+    name = unicodedata.normalize("NFC", entry.parts[0])
+    return _MOODLE.fullmatch(name) or (_CANVAS.fullmatch(name) if entry.is_top_file else None)
 
 
 def _owner(entry: _Entry) -> tuple[Student, _Entry]:
     """Return whose entry it is, and the entry under the name that the student has given it."""
     first, *rest = entry.parts
     name = unicodedata.normalize("NFC", first)
-    if found := _on_platform(name):
+    if found := _on_platform(entry):
         student = Student(found["name"] or found["id"], found["id"] or "")
         return student, entry._replace(parts=tuple(rest) or (found["file"] or first,))
-    if entry.open is not None and not rest:
+    if entry.is_top_file:
         name = re.sub(rf"(?i){_COPY_NUMBER}(?:\.py|\.txt|\.failure)?\.\w+$", "", name)
     return Student(name), entry
 

@@ -165,7 +165,7 @@ def is_same_student(typed: str, listed: str) -> bool:
 
     Learning platforms drop spaces, punctuation and accents, and may put the family name first.
     """
-    words = [_letters(word) for word in typed.replace(",", " ").split()]
+    words = list(filter(None, map(_letters, typed.replace(",", " ").split())))
     orders = ("".join(words[at:] + words[:at]) for at in range(len(words)))
     letters = _letters(listed)
     return typed == listed or (0 < len(letters) == len(_letters(typed)) and letters in orders)

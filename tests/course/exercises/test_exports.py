@@ -45,8 +45,8 @@ def zipped(files: dict[str, str | bytes], method: int = zipfile.ZIP_DEFLATED) ->
 def export(request, tmp_path):
     def write(files: dict[str, str | bytes]) -> Path:
         if request.param == "wrapped":  # as the Finder packs a folder
-            files = {f"week 3/{name}": each for name, each in files.items()}
-            files["__MACOSX/week 3/._x.py"] = b"\xff"
+            files = {f"week_3_2027_a/{name}": each for name, each in files.items()}
+            files["__MACOSX/._x.py"] = b"\xff"
         path = tmp_path / "export.ZIP"
         path.write_bytes(zipped(files))
         if request.param != "folder":
