@@ -107,4 +107,7 @@ def test_a_real_server_exits_if_the_function_fails(folder: Path) -> None:
             node.call("GET", "key")
         assert "slot_of(key=b'key') returned None" in node.read_log()
     done = subprocess.run(server_command(Path("absent.py")), capture_output=True, text=True)
-    assert (done.returncode, done.stderr) == (2, "there is no file absent.py\n")
+    assert (done.returncode, done.stderr) == (
+        2,
+        "cannot read absent.py: No such file or directory\n",
+    )
