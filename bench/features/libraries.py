@@ -19,25 +19,17 @@ from pyredis.caching import Cache, cached
 
 _VALUE: Final = {"id": 7, "name": "Ada", "tags": ["a", "b"]}
 _SCRIPT: Final = "return redis.call('incrby', KEYS[1], ARGV[1])"
-_SMALL_TEST: Final = """
-def test_it(client, number):
-    assert client.set("key", number) and client.get("key")
-"""
 _SUITE: Final = """
 import pytest
 {fixture}
-def pytest_generate_tests(metafunc):
-    metafunc.parametrize("number", range({tests}))
-"""
-_OUR_FIXTURE: Final = """
-@pytest.fixture
-def client(pyredis_client):
-    return pyredis_client
+@pytest.mark.parametrize("number", range({tests}))
+def test_it(pyredis_client, number):
+    assert pyredis_client.set("key", number) and pyredis_client.get("key")
 """
 _FAKE_FIXTURE: Final = """
 from {library} import FakeRedis, FakeServer
 @pytest.fixture
-def client():
+def pyredis_client():
     return FakeRedis(server=FakeServer())
 """
 
@@ -120,7 +112,7 @@ def many_misses(run: Run, size: int) -> Cost:
 def _pytest(run: Run, name: str, fixture: str, tests: int) -> list[object]:
     """Write a suite of small tests, and return the command that runs it."""
     path = Path(run.folder, f"test_{name}.py")
-    path.write_text(_SUITE.format(fixture=fixture, tests=tests) + _SMALL_TEST)
+    path.write_text(_SUITE.format(fixture=fixture, tests=tests))
     # Other plugins would add the same time to both, and so hide the difference.
     command = ["env", "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1", sys.executable, "-m", "pytest", path]
     return [*command, *(["-ppyredis.testing.plugin"] if name == "ours" else [])]
@@ -133,7 +125,7 @@ def _suites(run: Run, size: int, fixture: str) -> Cost:
 
 @row("pytest, {} tests with pyredis_client", 1, 600, peer="fakeredis")
 def tests_with_the_fixture(run: Run, size: int) -> Cost:
-    return _suites(run, size, _OUR_FIXTURE)
+    return _suites(run, size, "")
 
 
 @row("pytest, {} tests with FakeRedis", 600, peer="fakeredis")

@@ -108,7 +108,10 @@ def _canonical_number(number: float | decimal.Decimal) -> str:
 
 def _exact_time(value: datetime.datetime) -> str:
     """Return a text for a time with its zone, also if the zone's repr has only an address."""
-    return _ADDRESS_IN_REPR.sub("", repr((value, value.utcoffset(), value.tzname())))
+    text = repr((value, value.utcoffset()))
+    if _ADDRESS_IN_REPR.search(text):
+        text = _ADDRESS_IN_REPR.sub("", text + repr(getattr(value.tzinfo, "__dict__", None)))
+    return text
 
 
 def _text(value: Any, *, is_exact: bool) -> str:

@@ -25,9 +25,6 @@ class Zone(datetime.tzinfo):
     def utcoffset(self, _):
         return datetime.timedelta(hours=self.hours)
 
-    def tzname(self, _):
-        return None
-
 
 def test_a_time_zone_without_a_repr_is_told_apart_by_its_offset(manual):
     cache, _ = manual()
