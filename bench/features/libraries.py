@@ -64,6 +64,13 @@ def cache_hits(run: Run, size: int) -> Cost:
         )
 
 
+@row("Cache.get without a loader, {} hits", 1000, peer="GET of redis-py")
+def plain_hits(run: Run, size: int) -> Cost:
+    with _cache(run) as (cache, client):
+        cache.set("key", _VALUE)
+        return run.calls(_times(size, cache.get, "key"), _times(size, client.get, "plain"))
+
+
 @row("@cached, {} hits", 1000, peer="GET and json.loads")
 def decorated_hits(run: Run, size: int) -> Cost:
     with _cache(run) as (cache, client):

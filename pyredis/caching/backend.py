@@ -26,7 +26,7 @@ from redis.crc import key_slot
 from pyredis.caching.direct import DirectConnections
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.policy import milliseconds
-from pyredis.caching.scripts import PROBE, READ, Script
+from pyredis.caching.scripts import PROBE, Script
 from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Call, Driver, Scheduler, Steps, log
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
@@ -118,10 +118,15 @@ class Backend:
 
         A vital command has no alternative: it ignores the breaker, and only the client gives it up.
         """
+        if script.is_for_reads and not (self._is_async or self._outages):
+            command = "EVALSHA", script.digest, len(keys), *keys, *arguments
+            reply = yield partial(self._direct.execute, self.node_of(keys[0]), *command)
+            if reply is not None:
+                return reply
         attempt = partial(self._evaluate, script, keys, arguments, None if is_vital else 1)
         if is_vital:  # it may hang for ever, so nobody must queue behind it
-            return self._send(attempt, keys[0], is_vital=True)
-        return self._in_turn(script, attempt, keys[0])
+            return (yield from self._send(attempt, keys[0], is_vital=True))
+        return (yield from self._in_turn(script, attempt, keys[0]))
 
     def run_each(self, script: Script, calls: Sequence[ScriptCall]) -> Steps[list[Any]]:
         """Return the reply, or else the UnavailableError, of each of many calls of a script.
@@ -130,10 +135,6 @@ class Backend:
         """
         if len(calls) == 1:
             keys, arguments = calls[0]
-            if script is READ and not (self._is_async or self._outages):
-                command = "EVALSHA", script.digest, len(keys), *keys, *arguments
-                if reply := (yield partial(self._direct.execute, self.node_of(keys[0]), *command)):
-                    return [reply]
             try:
                 return [(yield from self.run(script, keys, *arguments))]
             except UnavailableError as error:

@@ -6,6 +6,7 @@ client's settings, but with a short timeout and no retries. It is opened in the 
 busy, slow or broken, or the reply is an error, the read goes through the client as usual.
 """
 
+import time
 from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
@@ -19,6 +20,7 @@ from redis.retry import Retry
 from pyredis.caching.steps import Driver
 
 _READS_BEFORE_OPENING = 100  # through the client; so a connection that fails is rarely replaced
+_LIFETIME_S = 10  # The address may get another server, and the program then reconnects its client.
 
 
 class DirectConnections:
@@ -29,20 +31,22 @@ class DirectConnections:
         self._pool_of = pool_of
         self._timeout = timeout
         self._idle: dict[str, tuple[Any, Any]] = {}  # the pool and the connection, by node
-        self._opened: set[str] = set()  # the nodes that have a connection, or are getting one
+        self._opened: dict[str, float] = {}  # when each node began to get its connection
         self._reads: Counter[str] = Counter()  # since a node's last connection
         self._is_closed = False
 
-    def execute(self, node: str, *command: object) -> bytes | None:
+    def execute(self, node: str, *command: object) -> Any:
         """Return the reply to a repeatable command, or None if the client must send it."""
         pool, connection = self._idle.pop(node, (None, None))
         if connection is None:
             self._open_if_needed(node)
             return None
-        reply: bytes | None = None
+        reply = None
         try:
             with suppress(exceptions.RedisError, OSError):
-                if pool.owns_connection(connection):  # not after Sentinel has named another primary
+                is_recent = time.monotonic() - self._opened.get(node, 0) < _LIFETIME_S
+                # A pool disowns its connections when Sentinel names another primary.
+                if is_recent and pool.owns_connection(connection):
                     connection.send_command(*command, check_health=False)
                     reply = connection.read_response(disable_decoding=True)
         finally:
@@ -54,7 +58,7 @@ class DirectConnections:
             self._reads[node] += 1
             if self._reads[node] > _READS_BEFORE_OPENING:
                 self._reads[node] = 0
-                self._opened.add(node)
+                self._opened[node] = time.monotonic()
                 self._driver.start(partial(self._open, node))
 
     def _open(self, node: str) -> None:
@@ -73,7 +77,7 @@ class DirectConnections:
         if is_usable and not self._is_closed:
             self._idle[node] = pool, connection
             return
-        self._opened.discard(node)
+        self._opened.pop(node, None)
         if connection is not None:
             connection.disconnect()
 

@@ -118,8 +118,9 @@ class Reading(Logic[D]):
                 except SerializationError:
                     damaged.append(each.key)
             each.data = None
-        with suppress(UnavailableError):
-            yield from self._changes.delete_all(damaged)
+        if damaged:
+            with suppress(UnavailableError):
+                yield from self._changes.delete_all(damaged)
         return found
 
     def _fetch_many(self, requests: Sequence[Request], loader: BulkLoader) -> Steps[None]:

@@ -37,9 +37,13 @@ local now, now_us = time[1] * 1000 + math.floor(time[2] / 1000), time[1] * 10000
 
 
 class Script:
-    """Lua source, with the digest by which EVALSHA names it. It can use ``key`` and ``now``."""
+    """Lua source, with the digest by which EVALSHA names it. It can use ``key`` and ``now``.
 
-    def __init__(self, *parts: str) -> None:
+    A script that ``is_for_reads`` may use the connection of ``direct.py``, and never replies nil.
+    """
+
+    def __init__(self, *parts: str, is_for_reads: bool = False) -> None:
+        self.is_for_reads = is_for_reads
         self.source = "".join([_CLOCK, *parts])
         self.digest = hashlib.sha1(self.source.encode(), usedforsecurity=False).hexdigest()
 
@@ -125,6 +129,7 @@ generation = generation or unique(caller)
 take_lease(caller, generation, tonumber(lease))
 return reply(usable and 'refresh' or 'load', generation)
 """,
+    is_for_reads=True,
 )
 """Decide what a caller does. The reply is one string, which a client parses fastest. Its first line
 has the verdict, the remaining TTL, the owner to wait for or the generation to load, and the tags.
@@ -157,6 +162,7 @@ for at, each in ipairs(KEYS) do
 end
 return found
 """,
+    is_for_reads=True,
 )
 """Return the tags and, from the second line on, the value of each key; nil if it is not fresh."""
 
@@ -248,6 +254,7 @@ if redis.call('PTTL', key) < lifetime / 2 then  -- so most reads write nothing
 end
 return redis.call('HGET', key, 'version')
 """,
+    is_for_reads=True,
 )
 """Return the random version of a tag. One that was deleted, or evicted, gets the proposed one."""
 

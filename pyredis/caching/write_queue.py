@@ -66,14 +66,17 @@ return online
 """Return why the server must not be given a write, or else the number of its replicas. The write is
 queued only if the WAIT that follows asks for the right number."""
 
-LATEST = Script("""
+LATEST = Script(
+    """
 local found = {}
 for at, name in ipairs(ARGV) do
     local number = redis.call('HGET', key, 'latest:' .. name)
     if number then table.insert(found, {at, redis.call('HGET', key, 'value:' .. number)}) end
 end
 return found
-""")
+""",
+    is_for_reads=True,
+)
 
 _TURN = """
 local worker, lease = ARGV[1], tonumber(ARGV[2])

@@ -2,8 +2,13 @@
 
 import pytest
 
-from pyredis.caching import Cache
+from pyredis.caching import Cache, direct
 from tests.caching.helpers import broken, eventually
+
+
+@pytest.fixture(autouse=True)
+def lasting_connections(monkeypatch):
+    monkeypatch.setattr(direct, "_LIFETIME_S", 3600)
 
 
 def is_read_directly(cache, client, expected):
@@ -61,9 +66,13 @@ def test_it_follows_the_client_to_a_new_primary(request, deployment):
         eventually(lambda: is_read_directly(cache, client, 2))
 
 
-def test_it_is_not_used_once_the_pool_disowns_it(pyredis_server, monkeypatch):
+@pytest.mark.parametrize("reason", ["disowned", "old"])
+def test_it_is_given_up_when_it_may_lead_to_another_server(pyredis_server, monkeypatch, reason):
     client = pyredis_server.client()
     with Cache(client, timeout=60) as cache:
         eventually(lambda: is_read_directly(cache, client, 1))
-        monkeypatch.setattr(client.connection_pool, "owns_connection", lambda _: False)
+        if reason == "old":
+            monkeypatch.setattr(direct, "_LIFETIME_S", 0)
+        else:
+            monkeypatch.setattr(client.connection_pool, "owns_connection", lambda _: False)
         assert not is_read_directly(cache, client, 1)
