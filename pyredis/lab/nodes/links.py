@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.world.network import Endpoint
 
-_LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/driver.py
+_LATE_ANSWER_US = 2_000_000  # ``LATE_ANSWER_S`` of net/link.py
 
 
 class SimLinks:

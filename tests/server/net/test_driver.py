@@ -161,7 +161,7 @@ def test_result_of_a_slow_lookup_serves_the_next_attempt(
 
     Each attempt times out before its lookup ends, as with a short repl-timeout.
     """
-    monkeypatch.setattr("pyredis.server.net.driver.LATE_ANSWER_S", 60)
+    monkeypatch.setattr("pyredis.server.net.link.LATE_ANSWER_S", 60)
     gate = threading.Semaphore(0)
     resolver(monkeypatch, ["127.0.0.1"], gate)
     bench.driver.perform([Connect(1, "slow.example", bench.port), Close(1)])
@@ -505,6 +505,7 @@ def test_server_replicates_over_tls(
 def test_reset_after_slowly_read_data_is_handled(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("pyredis.server.net.link.READ_BYTES", 1000)
     monkeypatch.setattr("pyredis.server.net.driver.READ_BYTES", 1000)
     monkeypatch.setattr("pyredis.server.net.driver.READ_MAX_BYTES", 1000)
     peer = bench.connect()
