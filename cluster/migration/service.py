@@ -122,6 +122,8 @@ class Migrations(StateMachineComponent):
 
     def _may_begin_attempt(self) -> bool:
         assert self.task is not None
+        if self._service.guard_state():  # A copy from our replica would discard the imported keys.
+            return False
         return not self.engine.pause.active and not self.trimmer.slots & self.task.slots
 
     def _watch_replicas(self) -> Callable[[], bool]:

@@ -50,7 +50,7 @@ from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
 from pyredis.protocol.resp import Error, PushReply, encode
-from pyredis.replication.failover import PAUSE
+from pyredis.replication.downstream.timers import FAILOVER_PAUSE
 from pyredis.replication.role import Hooks
 
 if TYPE_CHECKING:
@@ -281,11 +281,11 @@ class Service(StateMachineComponent):
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
         engine.unblocker.set_pause(
-            PAUSE, engine.monotonic_ms + action.duration_ms, all_commands=False
+            FAILOVER_PAUSE, engine.monotonic_ms + action.duration_ms, all_commands=False
         )
 
     def _resume(self, action: ResumeWrites) -> None:
-        self.engine.unblocker.lift_pause(PAUSE)
+        self.engine.unblocker.lift_pause(FAILOVER_PAUSE)
 
     def _publish(self, action: Deliver) -> None:
         pubsub = self.engine.pubsub

@@ -21,12 +21,11 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.protocol.resp import Error
 from pyredis.replication.attached_replica import AttachedReplica, Phase
+from pyredis.replication.downstream.timers import FAILOVER_PAUSE
 
 if TYPE_CHECKING:
     from pyredis.replication.role import Replication
 
-PAUSE: Final = "failover"
-"""The reason of the client pause during FAILOVER, and during CLUSTER FAILOVER."""
 _FOREVER_MS: Final = 1 << 62
 
 
@@ -91,7 +90,7 @@ class Failover:
         replication.schedule()
         wanted = f" to {target[0]}:{target[1]}" if target is not None else ""
         engine.log("notice", f"FAILOVER requested{wanted}.")
-        engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
+        engine.unblocker.set_pause(FAILOVER_PAUSE, _FOREVER_MS, all_commands=False)
         replication.request_acks(urgent=True)
 
     def abort(self) -> None:
@@ -181,4 +180,4 @@ class Failover:
         self._target = None
         self._force = False
         self._end_ms = None
-        self._replication.engine.unblocker.lift_pause(PAUSE)
+        self._replication.engine.unblocker.lift_pause(FAILOVER_PAUSE)

@@ -24,7 +24,7 @@ Model: Redis' ``replicationFeedSlaves`` and ``syncCommand``.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from pyredis.data.keyspace.unit import FeedKind
 from pyredis.persistence.saver import ALL
@@ -43,8 +43,17 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
     from pyredis.persistence.saver import Saver
-    from pyredis.replication.guard.guard import StartupGuard
     from pyredis.replication.history import ReplicationHistory
+
+
+class Guard(Protocol):
+    """What a primary needs of the startup guard (``guard/``)."""
+
+    def answer(self, replica: AttachedReplica, replid: str, offset: int) -> Reply:
+        """Return another answer to PSYNC than the usual one, or None. Raises Error."""
+
+    def on_replica_attached(self) -> None:
+        """Note that a replica is about to receive the stream."""
 
 
 class Primary:
@@ -57,7 +66,7 @@ class Primary:
         engine: Engine,
         saver: Saver,
         history: ReplicationHistory,
-        guard: StartupGuard,
+        guard: Guard,
         why_no_full_sync: Callable[[], str | None],
     ) -> None:
         """``why_no_full_sync`` returns an error that refuses every full sync for now, or None."""

@@ -68,7 +68,7 @@ class Settings:
     announce_hostnames: bool = False
     deny_scripts_reconfig: bool = True
     ha_extensions: frozenset[ExtensionName] = frozenset()
-    ha_data_wait: int = -1  # in milliseconds; -1: ten times down-after-milliseconds
+    ha_data_wait: int = -1  # in milliseconds; -1: see replication/copies.py
 
 
 @dataclass

@@ -10,6 +10,20 @@ from pyredis.cluster.rules import claims
 from tests.cluster.migration_group import FIRST, LAST, Shards, assert_moved, cluster_info, key
 
 
+def test_a_target_that_has_restarted_empty_imports_after_its_data_is_back() -> None:
+    shards = Shards(replicas=True)
+    names = shards.fill()
+    shards.target.kill()
+    shards.refusing.add(shards.target.name)
+    shards.target.boot()
+    shards.move()
+    shards.wait(3000)
+    assert not shards.target.stored
+    shards.refusing.clear()
+    shards.wait(3000)
+    assert (shards.target.state, shards.target.stored) == ("completed", names)
+
+
 def test_a_source_that_has_restarted_empty_waits_for_its_guarded_replica() -> None:
     shards = Shards(replicas=True, startup_guard="yes")
     names = shards.fill()

@@ -68,3 +68,7 @@ def test_neither_a_retired_server_nor_a_flapping_one_prolongs_the_wait() -> None
 
 def test_the_default_limit_is_ten_failure_timeouts() -> None:
     assert [wait_limit_ms(each, 2000) for each in (-1, 0, 7)] == [20_000, 0, 7]
+
+
+def test_only_the_default_limit_ends_after_a_minute() -> None:
+    assert [wait_limit_ms(each, 30_000) for each in (-1, 90_000)] == [60_000, 90_000]

@@ -245,6 +245,17 @@ def test_a_late_replica_outweighs_the_writes_of_the_first_minute(
     assert primary.client.closed == (value == b"1")  # or WAIT would confirm the discarded write
 
 
+def test_a_client_that_waits_for_a_lost_list_does_not_wait_for_ever() -> None:
+    group, primary, _ = group_of(1)
+    primary("RPUSH", "queue", "job")
+    crash(primary, "folder")
+    worker = primary.connect()
+    worker.send("BLPOP", "queue", 0)
+    group.wait_for_links(RECOVERY_MS)
+    assert worker.closed
+    assert primary("BLPOP", "queue", 0) == [b"queue", b"job"]
+
+
 def test_a_late_replica_does_not_outweigh_a_write_that_another_one_has() -> None:
     group, primary, (late, other) = group_of(2, save="60 1")
     fill(primary)

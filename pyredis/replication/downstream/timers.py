@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.limits import check_output
 from pyredis.protocol.resp import encode_command
-from pyredis.replication import failover
 from pyredis.replication.attached_replica import Phase
 
 if TYPE_CHECKING:
@@ -21,6 +20,8 @@ if TYPE_CHECKING:
 
 PERIOD_MS: Final = 1000  # between two runs of the periodic tasks
 PING: Final = encode_command((b"PING",))
+FAILOVER_PAUSE: Final = "failover"
+"""The reason of the client pause during FAILOVER and CLUSTER FAILOVER. It also stops the pings."""
 
 
 class Timers:
@@ -62,7 +63,7 @@ class Timers:
         if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
             # In a manual failover the offset must stand still, so that the replica can reach it.
-            if self._primary.replicas and failover.PAUSE not in engine.pause.reasons:
+            if self._primary.replicas and FAILOVER_PAUSE not in engine.pause.reasons:
                 self._primary.append_to_stream(PING)
         # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.
         for each in self._primary.in_phase(Phase.WAIT_START, Phase.WAIT_END):

@@ -307,12 +307,12 @@ class StartupGuard:
         """Serve again, since the data is back."""
         engine = self._engine
         engine.log("warning", "The data is back, and this node serves again.")
-        if self._has_writes():
-            # Otherwise WAIT would confirm a write that the copy has discarded.
+        if has_writes := self._has_writes():
             engine.log("warning", "The writes since the start are lost. Disconnecting all clients.")
-            for session in list(engine.sessions.values()):
-                if not session.trusted:
-                    engine.kill(session)
+        # WAIT must not confirm a discarded write, nor BLPOP wait for a list that is back.
+        for session in list(engine.sessions.values()):
+            if not session.trusted and (has_writes or session.blocked is not None):
+                engine.kill(session)
         self._replicas, self._counted_ms = len(self._heard), engine.monotonic_ms
         self.close()
         self._update_record()
