@@ -12,7 +12,6 @@ from pyredis.cluster.model.slots import slot_of
 from pyredis.local.cluster import is_served
 from tests.cluster.groups import cli, create, is_agreed, my_id, nodes, place, run_cli
 from tests.sentinel.groups import OURS, REDIS, Process, until
-from tests.support import ROOT
 
 HOSTS = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
 KEYS = [f"key:{number}" for number in range(60)]
@@ -199,18 +198,12 @@ def test_fix_keeps_the_keys_of_a_half_moved_slot_between_heartbeats(
 
 
 @pytest.mark.needs("redis-cli")
-@pytest.mark.parametrize(("omitted", "kept"), [("", 5), ("keep-keys", 3)])
-def test_the_cluster_of_deploy_needs_keep_keys_if_a_heartbeat_interrupts_fix(
-    tmp_path: Path, omitted: str, kept: int
+@pytest.mark.parametrize(("lines", "kept"), [((), 5), (("ha-extensions none",), 3)])
+def test_keep_keys_saves_the_keys_if_a_heartbeat_interrupts_fix(
+    tmp_path: Path, lines: tuple[str, ...], kept: int
 ) -> None:
-    files = [f'include "{ROOT}/deploy/conf/{name}.conf"' for name in ("node", "cluster")]
-    on_one_host = "bind 127.0.0.1", "metrics-port 0", "cluster-preferred-endpoint-type ip"
-    with nodes(tmp_path, [OURS] * 3, *files, *on_one_host) as group:
+    with nodes(tmp_path, [OURS] * 3, *lines) as group:
         source, target, _ = group
-        for node in group:
-            _, names = node("CONFIG", "GET", "ha-extensions")
-            others = set(names.decode().split(",")) - {omitted}
-            assert node("CONFIG", "SET", "ha-extensions", ",".join(others)) == b"OK"
         create(group)
         move_most_keys(source, target)
         for step in (("DELSLOTS", SLOT), ("ADDSLOTS", SLOT), ("BUMPEPOCH",)):  # as fix begins
