@@ -49,15 +49,17 @@ def assert_all_survive(folder, keys):
 
 @pytest.mark.plants_defect
 @pytest.mark.parametrize("policy", POLICIES)
-@pytest.mark.parametrize("room_mb", [70, 110, 150])
+@pytest.mark.parametrize("room_mb", [55, 110])
 def test_acknowledged_writes_survive_a_lack_of_memory(tmp_path, policy, room_mb):
     with running(tmp_path, "--appendonly", "yes", "--appendfsync", policy) as server:
         with open(f"/proc/{server.process.pid}/statm") as sizes:
             limit = int(sizes.read().split()[0]) * resource.getpagesize() + (room_mb << 20)
         resource.prlimit(server.process.pid, resource.RLIMIT_AS, (limit, limit))
-        keys = write_until_refused(server.client(), [b"x", b"x" * (40 << 20), *[b"x"] * 20])
+        keys = write_until_refused(server.client(), [b"x" * (20 << 20)])  # It may be refused.
+        client = server.client()
+        keys += [key for key in (b"a", b"b") if client("SET", key, 1) == b"OK"]
         server.process.kill()
-    assert keys
+    assert keys[-2:] == [b"a", b"b"]
     assert_all_survive(tmp_path, keys)
 
 
@@ -117,7 +119,7 @@ def test_a_tool_that_cannot_start_a_thread_gets_one_line():
 def test_clients_leave_a_cluster_node_the_descriptors_for_its_files(tmp_path):
     with contextlib.ExitStack() as stack:
         options = "--cluster-enabled", "yes", "--cluster-port"
-        ports = [local.ports.free_cluster_port() for _ in range(6)]
+        ports = [local.ports.free_cluster_port() for _ in range(10)]
         nodes = []
         for port in ports:
             (tmp_path / str(port)).mkdir()
@@ -127,7 +129,7 @@ def test_clients_leave_a_cluster_node_the_descriptors_for_its_files(tmp_path):
         client = nodes[0].client()
         for node, port in zip(nodes[1:], ports[1:], strict=True):
             client("CLUSTER", "MEET", "127.0.0.1", node.port, port)
-        until(lambda: len(client("CLUSTER", "LINKS")) == 10, 30)
+        until(lambda: len(client("CLUSTER", "LINKS")) == 18, 30)
         for _ in range(70):
             last = stack.enter_context(socket.create_connection(("127.0.0.1", nodes[0].port), 10))
         assert b"max number of clients" in last.recv(100)
