@@ -134,8 +134,8 @@ def test_a_source_that_resumes_before_the_claim_says_so() -> None:
 @pytest.mark.parametrize(
     ("old", "new"),
     [
-        ("b1 began to import slots 5061 from a1", "b1 began to export slots 5061 to a1"),
-        ("a1 began to export slots 5061 to b1", "a1 began to import slots 5061 from b1"),
+        ("b1 began to import slot 5061 from a1", "b1 began to export slot 5061 to a1"),
+        ("a1 began to export slot 5061 to b1", "a1 began to import slot 5061 from b1"),
         (r"a1 learned that b1 had (claimed.*), which.*", r"a1 \1"),
         (r"(b1 claimed.*)", r"\1; similarly a1"),
         (r"\(1 key\)", "(2 keys)"),

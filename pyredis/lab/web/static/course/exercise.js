@@ -3,7 +3,7 @@
 import { control, download, NOT_KEPT } from "../app/controls.js";
 import { Draft } from "../app/draft.js";
 import { Editor } from "../app/editor.js";
-import { count, fill, html } from "../dom.js";
+import { count, fill, html, patch } from "../dom.js";
 import { indentWithKeys } from "./indentation.js";
 import { colorPython, link, listing, prose, reveal, verdict } from "./parts.js";
 import { load, update } from "./progress.js";
@@ -119,12 +119,15 @@ export class ExercisePage {
     const tooLong = `Only ${count(answerMax)} characters can be graded, and this text has more.`;
     fill(this.warning, draft.isKept ? text.length > answerMax && tooLong : NOT_KEPT);
     if (!graded) return;
-    const { passed, message } = graded;
-    const look = text !== graded.text ? "neutral" : passed ? "right" : "wrong";
-    if (this.verdict.querySelector(`.${look}`)) return;
-    const earlier = `This text has changed. The earlier one ${passed ? "passed" : "did not pass"}:`;
-    const label = { right: "Passed.", wrong: "Not passed.", neutral: "Not graded." }[look];
-    fill(this.verdict, verdict(look, label, look === "neutral" && `${earlier} `, message));
+    const { label, look, message } = graded;
+    const changed = `This text has changed. The verdict on the earlier one: ${label} `;
+    const isCurrent = text === graded.text;
+    patch(
+      this.verdict,
+      isCurrent
+        ? verdict(look, label, message)
+        : verdict("neutral", "Not graded.", changed, message),
+    );
   }
 
   /** The parameters of a prediction are drawn for the student's name. */
@@ -199,8 +202,10 @@ export class ExercisePage {
     const { screen } = this.page;
     const { file } = this.item;
     if (passed) update(this.item, { isDone: true });
-    this.graded = { text, passed, message };
-    fill(this.verdict);
+    const isUnclear = grade.graded === false;
+    const failure = isUnclear ? ["neutral", "Not graded."] : ["wrong", "Not passed."];
+    const [look, outcome] = passed ? ["right", "Passed."] : failure;
+    this.graded = { text, look, label: outcome, message };
     this.#describeText();
     const show = () => {
       screen.show(this.place, stories);
@@ -212,7 +217,7 @@ export class ExercisePage {
       this.outcome,
       this.verdict,
       hint && verdict("neutral", "Hint:", hint),
-      html("p.points", {}, `${grade.points} of ${grade.max_points} points`),
+      !isUnclear && html("p.points", {}, `${grade.points} of ${grade.max_points} points`),
       Object.entries(grade.score).map(([name, value]) => html("p", {}, `Score, ${name}: ${value}`)),
       warnings.map((each) => html("p.note", {}, each)),
       stories.length > 0 && html("p", {}, control(`${label} ↓`, show)),
