@@ -147,6 +147,12 @@ def test_a_grade_holds_only_for_the_text_that_was_graded(page: Any) -> None:
     assert "Only 100,000 characters" in page.inner_text(".columns p.alert")
 
 
+def test_an_unclear_answer_is_not_graded(page: Any) -> None:
+    visit(page, "exercise/predict-lag")
+    assert grade(page, "acknowledged 80\nlost about 30\n").startswith("Not graded.")
+    assert page.locator(".points").count() == 0
+
+
 def test_a_lesson_is_done_only_with_all_screens_and_its_task(page: Any) -> None:
     visit(page, "lesson/own").get_by_label("Section").select_option("Recap")
     wait_for_step(page)
