@@ -22,7 +22,7 @@ WORKERS := 2
 PYTEST = -m pytest --disable-plugin-autoload $(addprefix -p ,$(PLUGINS)) -n $(WORKERS) --dist worksteal
 
 .DEFAULT_GOAL := help
-.PHONY: help run up shop docs test test-long evidence rewrite style style-js check dist bench clean
+.PHONY: help run up shop docs test test-long rewrite style style-js check dist bench clean
 
 help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
@@ -155,11 +155,8 @@ endif
 test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: make test TIER=ci
 	$(BIN)/python $(PYTEST) --tier=$(TIER) $(ARGS)
 
-test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long jobs, for about 2.5 hours; other groups: ARGS=--list
+test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long jobs, for about two hours; other groups: ARGS=--list
 	@$(BIN)/python -m tests.long $(ARGS)
-
-evidence: $(VENV)/.dev  ## publish the results of test-long in the manual; those of other checkouts: ARGS="FOLDER..."
-	@$(BIN)/python -m tests.long.evidence $(ARGS)
 
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py

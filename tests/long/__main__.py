@@ -1,4 +1,4 @@
-"""Run the jobs of tests/long/jobs.toml, one at a time. A failure does not stop the later jobs.
+"""Run jobs of tests/long/jobs.toml, each as one test of pytest. A failure does not stop the others.
 
     make test-long                          the group `server`
     make test-long ARGS=--list              all groups and jobs, and when to run each group
@@ -8,11 +8,7 @@
     make test-long ARGS="fuzz --seed 81"    with the seeds of an earlier run
 
 Random jobs take their seeds from the commit's hash. So confirm a repair with --seed: its commit
-would draw other cases than the one that failed.
-
-Each job leaves its output in build/long/NAME.log, and its result in build/long/NAME.json.
-The exit status is 0 only if every selected job has succeeded. A run changes no tracked file;
-`make evidence` publishes its results.
+would draw other cases than the one that failed. The output of a job is in build/long/NAME.log.
 """
 
 from __future__ import annotations
@@ -20,68 +16,15 @@ from __future__ import annotations
 import argparse
 import subprocess
 import sys
-import time
-from collections.abc import Mapping, Sequence
-from datetime import UTC, datetime
+from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
+
 from tests.long.jobs import TABLE, Group, Job, jobs_of, load_groups
-from tests.long.records import (
-    OUTPUT,
-    Record,
-    Result,
-    current_tree,
-    duration,
-    load_record,
-    reference_versions,
-)
-from tests.long.supervisor import Supervisor
 
-ROOT = Path(__file__).parents[2]
-
-
-def run_job(job: Job, supervisor: Supervisor, root: Path, seed: int, *, resume: bool) -> Record:
-    """Run a job and save its record. With ``resume``, an equal run that succeeded is reused."""
-    record_path = root / OUTPUT / f"{job.name}.json"
-    log_path = record_path.with_suffix(".log")
-    tree = current_tree(root)
-    earlier = load_record(record_path)
-    command = job.command_with(seed)
-    if resume and earlier and earlier.command == command and earlier.has_succeeded_on(tree):
-        print(f"{job.name}: has already {earlier.result} on this tree", flush=True)
-        return earlier
-
-    print(f"{job.name}: {command} > {log_path.relative_to(root)}", flush=True)
-    record_path.parent.mkdir(parents=True, exist_ok=True)
-    record_path.unlink(missing_ok=True)  # An earlier result must not outlast its log.
-    date = datetime.now(UTC).isoformat(timespec="seconds")
-    started_s = time.monotonic()
-    with log_path.open("wb") as log:
-        if missing := job.missing_variables():
-            result, detail = Result.NOT_RUN, f"set {', '.join(missing)}"
-        else:
-            result, detail = supervisor.run(job.words(seed), root, log, job.minutes * 60)
-    record = Record(
-        command=command,
-        seed=seed,
-        result=result,
-        detail=detail,
-        date=date,
-        duration_s=round(time.monotonic() - started_s, 1),
-        tree=tree,
-        has_tree_changed=current_tree(root) != tree,
-        references=reference_versions(job),
-    ).with_log(job, log_path)
-    record.save(record_path)
-    print(f"{job.name}: {record.result}", flush=True)
-    return record
-
-
-def print_table(rows: Sequence[Sequence[str]]) -> None:
-    """Print rows in aligned columns."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    for row in rows:
-        print("  ".join(map(str.ljust, row, widths)).rstrip())
+# The time limit and the environment that tests/conftest.py sets up are not for jobs.
+_PYTEST = ["--noconftest", "--disable-plugin-autoload", "-p", "no:cacheprovider", "-vvs"]
 
 
 def print_groups(groups: Sequence[Group], selected: Sequence[Job]) -> None:
@@ -90,52 +33,23 @@ def print_groups(groups: Sequence[Group], selected: Sequence[Job]) -> None:
         if jobs := [job for job in group.jobs if job in selected]:
             print(f"{group.name}: {group.protects}")
             print(f"Run it after a change of: {', '.join(group.paths)}")
-            print_table([("", job.name, f"{job.minutes:3g} min", job.protects) for job in jobs])
+            for job in jobs:
+                print(f"  {job.name:30}{job.minutes:3g} min  {job.protects}")
             print()
 
 
-def print_results(jobs: Sequence[Job], records: Mapping[str, Record]) -> None:
-    """Print a row for each job, including those that an interruption has left without a record."""
-    rows = [("job", "result", "duration", "commit", "seeds", "")]
-    for job in jobs:
-        record = records.get(job.name)
-        if record is None:
-            rows.append((job.name, Result.NOT_RUN, "", "", "", ""))
-            continue
-        commit = "changed during the job" if record.has_tree_changed else str(record.tree)
-        seeds = job.seeds(record.seed)
-        rows.append((job.name, record.result, duration([record]), commit, seeds, record.detail))
-    print()
-    print_table(rows)
-    print()
+def run(jobs: Sequence[Job], seed: int, *, resume: bool) -> int:
+    """Run the test in run.py for each job, and return the exit status of pytest."""
+
+    class Plugin:
+        def pytest_generate_tests(self, metafunc: pytest.Metafunc) -> None:
+            cases = [pytest.param(job, seed, resume, id=job.name) for job in jobs]
+            metafunc.parametrize(["job", "seed", "resume"], cases)
+
+    return pytest.main([str(Path(__file__).with_name("run.py")), *_PYTEST], plugins=[Plugin()])
 
 
-def run_jobs(jobs: Sequence[Job], root: Path, seed: int, *, resume: bool) -> int:
-    """Run jobs until the last has ended or a signal arrives, and return the exit status."""
-    supervisor = Supervisor()
-    records = {}
-    for job in jobs:
-        if supervisor.stop_signal:
-            break
-        records[job.name] = run_job(job, supervisor, root, seed, resume=resume)
-    print_results(jobs, records)
-    passed = sum(record.result is Result.PASSED for record in records.values())
-    if checks := sum(job.is_check for job in jobs):
-        print(f"{passed} of {checks} checks passed.")
-    print(f"The jobs took {duration(records.values())}. Their logs are in {OUTPUT}.")
-    if supervisor.stop_signal:
-        return 128 + supervisor.stop_signal
-    return 0 if all(record.result.is_success for record in records.values()) else 1
-
-
-def select(groups: Sequence[Group], names: Sequence[str]) -> list[Job]:
-    """Return the jobs that are named, or whose group is. Raises ValueError for another name."""
-    if unknown := set(names) - {each.name for each in (*groups, *jobs_of(groups))}:
-        raise ValueError(f"unknown group or job: {', '.join(sorted(unknown))}")
-    return [job for group in groups for job in group.jobs if {group.name, job.name} & set(names)]
-
-
-def main(root: Path = ROOT, table: Path = TABLE) -> int:
+def main(table: Path = TABLE) -> int:
     """Run the command line, and return the exit status."""
     parser = argparse.ArgumentParser("python -m tests.long", description=__doc__)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
@@ -143,11 +57,7 @@ def main(root: Path = ROOT, table: Path = TABLE) -> int:
     parser.add_argument("--all", action="store_true", help="run all groups")
     parser.add_argument("--seed", type=int, help="the first seed (default: from the commit)")
     parser.add_argument("--list", action="store_true", help="list the jobs, and run none")
-    parser.add_argument(
-        "--resume",
-        action="store_true",
-        help="skip the jobs that have passed with the same seeds, commit and uncommitted changes",
-    )
+    parser.add_argument("--resume", action="store_true", help="skip the jobs that have passed")
     options = parser.parse_intermixed_args()
     try:
         groups = load_groups(table)
@@ -156,24 +66,21 @@ def main(root: Path = ROOT, table: Path = TABLE) -> int:
     if options.all and options.names:
         parser.error("give either names or --all")
     default = groups if options.all or options.list else groups[:1]
-    try:
-        jobs = select(groups, options.names) if options.names else jobs_of(default)
-    except ValueError as error:
-        parser.error(f"{error}; --list shows the names")
+    names = set(options.names or (group.name for group in default))
+    if unknown := names - {each.name for each in (*groups, *jobs_of(groups))}:
+        parser.error(f"unknown group or job: {', '.join(sorted(unknown))}; --list shows the names")
+    jobs = [job for group in groups for job in group.jobs if {group.name, job.name} & names]
     if options.list:
         print_groups(groups, jobs)
         return 0
-    if sys.platform != "linux":
-        parser.error("the jobs need Linux")
-    try:
-        tree = current_tree(root)
-    except (OSError, subprocess.CalledProcessError):
-        parser.error("the jobs need git and a git checkout, since each result names its commit")
-    needs_redis = any("pinned" in job.references for job in jobs)
-    if needs_redis and subprocess.call([sys.executable, "-m", "compat.environments"], cwd=root):
+    status, commit = subprocess.getstatusoutput("git rev-parse HEAD")
+    if status or sys.platform != "linux":
+        parser.error("the jobs need Linux, git and a git checkout")
+    needs_redis = any(job.needs_pinned_redis for job in jobs)
+    if needs_redis and subprocess.call([sys.executable, "-m", "compat.environments"]):
         parser.error("cannot install the release of Redis with which the jobs compare")
-    seed = tree.seed if options.seed is None else options.seed
-    return run_jobs(jobs, root, seed, resume=options.resume)
+    seed = int(commit[:7], 16) if options.seed is None else options.seed
+    return run(jobs, seed, resume=options.resume)
 
 
 if __name__ == "__main__":

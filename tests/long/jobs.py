@@ -25,12 +25,10 @@ class Job:
     protects: str
     command: str
     minutes: float
-    is_check: bool = True
     variables: Sequence[str] = ()
-    references: Sequence[str] = ()
+    needs_pinned_redis: bool = False
     summary: Sequence[str] = ()
-    retries: Sequence[str] = ()
-    failures: Sequence[str] = ()
+    details: Sequence[str] = ()
 
     def __post_init__(self) -> None:
         if not isinstance(self.command, str) or not shlex.split(self.command):
@@ -39,12 +37,10 @@ class Job:
             raise ValueError("braces must have the form {seed} or {50 seeds}")
         if not isinstance(self.minutes, (int, float)) or self.minutes <= 0:
             raise ValueError("minutes must be a positive number")
-        for field in ("variables", "references", "summary", "retries", "failures"):
+        for field in ("variables", "summary", "details"):
             if not isinstance(getattr(self, field), (list, tuple)):
                 raise ValueError(f"{field} must be a list")
-        if not set(self.references) <= {"pinned", "system"}:
-            raise ValueError("a reference is either pinned or system")
-        for pattern in (*self.summary, *self.retries, *self.failures):
+        for pattern in (*self.summary, *self.details):
             re.compile(pattern)
 
     def missing_variables(self) -> list[str]:

@@ -18,13 +18,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import BinaryIO
 
-from tests.long.records import Result
-
 GRACE_S = 20.0  # between SIGTERM and SIGKILL, so that a job can remove its files and containers
 _POLL_S = 0.05
 _PR_SET_CHILD_SUBREAPER = 36
-# Through these variables, the ARGS of `make test-long` would reach a job's own make.
+# Through these variables, the ARGS of `make test-long` would reach a job's own make,
 _MAKE_VARIABLES = ("ARGS", "MAKEFLAGS", "MAKELEVEL", "MAKEOVERRIDES", "MFLAGS")
+# and a job would take itself for a part of the test that runs it.
+_HIDDEN_VARIABLES = (*_MAKE_VARIABLES, "PYTEST_CURRENT_TEST", "PYTEST_VERSION")
 
 
 class Supervisor:
@@ -39,17 +39,14 @@ class Supervisor:
         if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:  # It is ignored under nohup.
             signal.signal(signal.SIGHUP, self._on_signal)
 
-    def run(
-        self, words: Sequence[str], folder: Path, log: BinaryIO, limit_s: float
-    ) -> tuple[Result, str]:
-        """Run a command in a folder. Return its result, and the reason if it has not passed."""
+    def run(self, words: Sequence[str], log: BinaryIO, limit_s: float) -> str | None:
+        """Run a command. Return the reason why it has failed, or None if it has not."""
         environment = {
-            name: value for name, value in os.environ.items() if name not in _MAKE_VARIABLES
+            name: value for name, value in os.environ.items() if name not in _HIDDEN_VARIABLES
         }
         try:
             process = subprocess.Popen(
                 words,
-                cwd=folder,
                 env=environment,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
@@ -57,24 +54,22 @@ class Supervisor:
                 start_new_session=True,
             )
         except OSError as error:
-            return Result.FAILED, f"cannot start {words[0]}: {error.strerror}"
+            return f"cannot start {words[0]}: {error.strerror}"
         try:
             return self._wait(process, limit_s)
         finally:
             _stop_descendants(process)
 
-    def _wait(self, process: subprocess.Popen[bytes], limit_s: float) -> tuple[Result, str]:
+    def _wait(self, process: subprocess.Popen[bytes], limit_s: float) -> str | None:
         deadline_s = time.monotonic() + limit_s
         while process.returncode is None:
             if self.stop_signal:
-                return Result.INTERRUPTED, self.stop_signal.name
+                return f"interrupted by {self.stop_signal.name}"
             if time.monotonic() >= deadline_s:
-                return Result.TIMED_OUT, f"the limit is {limit_s / 60:g} minutes"
+                return f"timed out after {limit_s / 60:g} minutes"
             time.sleep(_POLL_S)
             _reap_children(process)
-        if process.returncode:
-            return Result.FAILED, f"exit status {process.returncode}"
-        return Result.PASSED, ""
+        return f"exit status {process.returncode}" if process.returncode else None
 
     def _on_signal(self, number: int, frame: object) -> None:
         self.stop_signal = signal.Signals(number)
