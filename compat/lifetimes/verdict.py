@@ -23,12 +23,10 @@ TOLERANCES: Final = {
 }
 """The largest distance that is allowed for each measure.
 
-The tolerances come from ``--itself --seeds 1001..1060`` on a busy machine. Redis' largest distances
-were 0.026, 0.599, 0.096, 0.012, 0.019, 0 and 0, in the order above. A tolerance is twice that
-distance, rounded up to a hundredth, and for a share at least 0.02.
-
-The distance 0.026 includes the highest count of expired keys in each period, which ``ledger.py``
-leaves out. With that count, Redis differs from itself in 3 of 8 runs of seed 460059.
+A tolerance is twice the largest distance of Redis from itself on a busy machine (``--itself``, 60
+seeds), rounded up to a hundredth, and for a share at least 0.02. Those distances include the
+highest count of expired keys in each period, which ``ledger.py`` leaves out, since in that count
+Redis often differs from itself.
 """
 
 _DELAY_FLOOR_S: Final = 0.25  # the period of the expire cycle and of the ticks blur shorter delays

@@ -23,7 +23,7 @@ KNOWN: dict[str, str] = {
     "node pings at once, and stops serving after 5 s. If its connection attempts are dropped, as "
     "in the simulator, Redis and pyredis both stop after 7.5 s",
     "hazards/lost-election": "chance decides whether the Sentinel that reaches the replicas leads "
-    "the last election of the run. It does in 15 of 30 runs of Redis, and 9 of 30 of the simulator",
+    "the last election of the run, on Redis as in the simulator",
     "resharding": "the source is killed 20 ms after the migration begins; by then the simulator "
     "has moved the client's slot, which is down only from FAIL to the election, and real processes "
     "have not, so that it is down from the kill",

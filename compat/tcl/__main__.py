@@ -4,12 +4,13 @@
     python -m compat.tcl --quick                      a few short files
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
-    python -m compat.tcl --suite cluster --extensions all
+    python -m compat.tcl --suite cluster --extensions none
     python -m compat.tcl --source redis-8.6.3         that tree's tests, compared with Redis 8.8
 
 The suites of the commands and of persistence are those of Redis 8.0, and are compared with Redis
 8.8. The others are those of the redis-server on PATH, and are compared with it.
 
+pyredis runs with the defaults that its users get, unless --extensions is given.
 A test that passes on redis-server must pass on pyredis or have a row in ``known.py``. The exit
 status is 0 if that holds, 1 if it does not, and 2 if the tests could not be run.
 
@@ -50,8 +51,8 @@ class Check:
     logs: Path
     """Holds a folder for each run that failed."""
     attempts: int
-    extensions: str
-    """The value of ``ha-extensions`` for pyredis."""
+    extensions: str | None
+    """The value of ``ha-extensions`` for pyredis, or None for the default of its users."""
 
     def reference(self, file: str) -> Results:
         """Return the results of redis-server, from the cache if possible."""
@@ -80,7 +81,7 @@ class Check:
             f"fails on redis-server: {name}: {message}"
             for name, message in _unexpected(file, reference).items()
         ]
-        arguments = [] if self.extensions == "none" else ["--ha-extensions", self.extensions]
+        arguments = [] if self.extensions is None else ["--ha-extensions", self.extensions]
         for attempt in range(1, self.attempts + 1):
             folder, start_s = self.logs / f"{_flat(file)}.{attempt}", time.monotonic()
             ours = self.runner.run(file, pyredis_subject(arguments), folder, KNOWN + OUTDATED)
@@ -149,7 +150,7 @@ def _arguments(words: Sequence[str] | None) -> argparse.Namespace:
     add("--suite", action="append", choices=SUITES, help="only this suite; may be repeated")
     add("--file", action="append", help="only files with this name suffix; may be repeated")
     add("--quick", action="store_true", help="only a few short files")
-    add("--extensions", default="none", help="ha-extensions of pyredis (default: none)")
+    add("--extensions", help="ha-extensions of pyredis (default: what its users get)")
     add("--source", type=Path, help="a source tree of Redis 8, whose tests replace Debian's")
     add("--list", action="store_true", help="print the names of the files and exit")
     add("--jobs", type=int, default=2, help="files to run in parallel (default: 2)")
