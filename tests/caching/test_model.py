@@ -12,6 +12,7 @@ from contextlib import suppress
 from decimal import Decimal
 
 import pytest
+import redis
 
 from pyredis.caching import UnavailableError, cached
 
@@ -86,7 +87,7 @@ class Model:
 
     def options(self):
         stale = self.random.choice([0, 0, 30])
-        return {"ttl": self.random.choice([5, 100]), "stale_while_revalidate": stale}
+        return {"ttl": self.random.choice([5, 300]), "stale_while_revalidate": stale}
 
     def run_background(self):
         for _, driver in self.processes:
@@ -97,16 +98,16 @@ class Model:
     def repeat_old_command(self):
         """Deliver a command again: the client has retried it, and the first copy was delayed."""
         self.pass_time(0.002)
-        if self.sent:
-            with suppress(Exception):
-                self.raw.execute_command(*self.random.choice(self.sent[-12:]))
+        for command in self.random.sample(self.sent[-20:], min(len(self.sent), 4)):
+            with suppress(redis.ResponseError):
+                self.raw.execute_command(*command, NEVER_DECODE=True)
 
     def fail(self):
         times = self.random.randint(1, 3)
         self.server.faults.fail_next(FAILURE, command="EVALSHA", times=times, optional=True)
 
     def wait(self):
-        self.pass_time(self.random.choice([1, 6, 40, 101]))
+        self.pass_time(self.random.choice([1, 7, 7, 7, 40, 101]))
 
     def restart_process(self):
         """Replace a process by one that knows nothing of its pending invalidations."""
@@ -124,7 +125,9 @@ class Functions(Model):
         return plain
 
     def call(self, tags=None):
-        row, argument = self.random.choice(ROWS), self.random.choice(self.arguments)
+        row = self.random.choice(ROWS)
+        # Mostly the same argument, or there would hardly be a hit.
+        argument = self.random.choice(self.arguments + self.arguments[:1] * 20)
         options, before = self.options(), dict(self.allowed[row])
         tags = [row] if tags is None else tags
         value, text, language = self.function(self.cache, tags=tags, **options)(row, argument)
@@ -153,7 +156,7 @@ class Functions(Model):
             self.confirm(row, self.table[row])
 
     def steps(self):
-        return [self.call] * 6 + [self.call_without_tags, self.change, self.wait]
+        return [self.call] * 6 + [self.call_without_tags, self.change] * 3 + [self.wait] * 2
 
     def finish(self):
         pass
@@ -191,7 +194,7 @@ class Writes(Model):
                 self.check(row, value, 0)
 
     def steps(self):
-        return [self.write] * 3 + [self.read] * 3 + [self.drain, self.wait]
+        return [self.write] * 4 + [self.read] * 3 + [self.drain, self.wait, self.repeat_old_command]
 
     def finish(self):
         for _ in range(100):  # until the injected failures are used up
@@ -203,13 +206,13 @@ class Writes(Model):
         assert all(self.table[row] in self.final[row] for row in ROWS), "a write was overwritten"
 
 
-@pytest.mark.sample(8)
+@pytest.mark.sample(6)
 @pytest.mark.parametrize("kind", [Functions, Writes])
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", range(20))
 def test_a_cached_function_returns_what_the_plain_one_would(stopped_server, manual, kind, seed):
     model = kind(seed, stopped_server, manual)
     faults = [model.fail, model.repeat_old_command, model.restart_process, model.run_background]
-    for _ in range(80):
+    for _ in range(150):
         model.random.choice(model.steps() + faults)()
         model.pass_time(0.002)  # so that an abandoned lease ends
     model.finish()
