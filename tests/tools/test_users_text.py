@@ -49,6 +49,13 @@ def test_a_comma_in_a_groups_name_is_reported():
         assert "cannot find each other" in str(sentinel.log)
 
 
+def test_why_finds_a_group_whose_name_is_not_utf8(capfd):
+    with SentinelGroup(name="caf\udce9") as group:
+        assert cli.main(["why", f"127.0.0.1:{group.sentinels[0].port}"], "pyredis") == 0
+    output = capfd.readouterr().out
+    assert ("caf" in output, "No such master" in output) == (True, False)
+
+
 def test_the_number_of_nodes_is_limited():
     options.parse("up", "cluster", ["--shards", "50", "--replicas", "2"], "")
     with pytest.raises(ToolError, match="150 nodes"):
