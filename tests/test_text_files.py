@@ -146,6 +146,12 @@ def test_another_encoding_is_named(data, cause):
         read_text(io.BytesIO(data))
 
 
+def test_a_no_break_space_is_named(tmp_path):
+    (tmp_path / "redis.conf").write_text("hz\xa020", "utf-8")
+    with pytest.raises(FatalConfigError, match="no-break space"):
+        load(tmp_path / "redis.conf")
+
+
 def test_the_size_is_limited(tmp_path):
     assert read_text(io.BytesIO(b"x" * 2048), size_max=2048) == "x" * 2048
     with pytest.raises(OSError, match="larger than 2 kB") as caught:

@@ -269,6 +269,8 @@ class Loader:
             if self._depth:
                 report.append(f"(a line of the included file '{path}')")
             report.append(f">>> '{line[:_QUOTED_MAX]}'")
+            if "\xa0" in line:
+                report.append("(the line has a no-break space, which does not separate words)")
         return FatalConfigError("\n".join([*report, reason]), reason, path, number)
 
     def _execute(self, line: str, number: int) -> None:

@@ -182,7 +182,8 @@ class Acl:
         for number, line in enumerate(text.splitlines(), 1):
             line = line.strip(b" \t\r\n")
             if line and not line.startswith(b"#"):
-                self._parse_line(f"{path}:{number}", number, line, users, problems)
+                note = " (which has a no-break space)" if "\xa0".encode() in line else ""
+                self._parse_line(f"{path}:{number}{note}", number, line, users, problems)
         if problems:
             raise AclError(" ".join([*problems, _UNCHANGED]))
         users.setdefault(DEFAULT, self._default_user())
