@@ -5,7 +5,8 @@
     python -m compat.sustained --only expiry --no-redis    pyredis alone
 
 Redis gets each long load at the rate that pyredis has reached. The exit status is 1 if a figure
-exceeds its limit on pyredis and not on Redis, or if a case cannot be completed. Needs Linux.
+exceeds its limit, or if a case cannot be completed. If Redis exceeds the limit too, pyredis may
+reach twice its figure. ``cases.py`` lists the expected failures. Needs Linux.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ import traceback
 from pathlib import Path
 
 from compat.environments import redis_server
-from compat.sustained.cases import Case, cases
+from compat.sustained.cases import EXPECTED_FAILURES, Case, cases
 from compat.sustained.run import Side
 from compat.sustained.verdict import Figures, Verdict, judge
 from pyredis import local
@@ -70,16 +71,19 @@ def main(arguments: list[str] | None = None) -> int:
     options = parser.parse_args(arguments)
     redis = None if options.no_redis else redis_server()
     by_name = cases(options.seed)
-    passed = 0
+    passed = expected = 0
     for name in options.only:
         print(f"{name:58}{'pyredis':>10}{'Redis':>10}{'limit':>10}", flush=True)
         started_s = time.monotonic()
         failures = compare(by_name[name], redis)
-        result = f"FAILS: {'; '.join(failures)}" if failures else "passes"
+        is_expected = bool(failures) and set(failures) <= EXPECTED_FAILURES.get(name, set())
+        word = "fails as expected" if is_expected else "FAILS"
+        result = f"{word}: {'; '.join(failures)}" if failures else "passes"
         print(f"{name} ({time.monotonic() - started_s:.0f} s) {result}\n", flush=True)
         passed += not failures
-    print(f"{passed} of {len(options.only)} cases pass")
-    return 0 if passed == len(options.only) else 1
+        expected += is_expected
+    print(f"{passed} of {len(options.only)} cases pass, {expected} fail as expected")
+    return 0 if passed + expected == len(options.only) else 1
 
 
 if __name__ == "__main__":

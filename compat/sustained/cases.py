@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from compat.environments import new_server
@@ -20,6 +20,15 @@ from pyredis.protocol.client.info import parse_info
 
 Case = Callable[[Side], Figures]
 
+EXPECTED_FAILURES = {
+    # The primary buffers the writes during the sync, whereas Redis 8 lets the replica do that. On a
+    # fast machine they exceed the default limit of 256 MB, also with Redis' `repl-rdb-channel no`.
+    "full-sync": {"full syncs", "time to attach, s", "lag of the replica, s"},
+}
+"""The figures that may exceed their limits, by case."""
+
+_ADVISED_BUFFER = "--client-output-buffer-limit", "replica 2gb 0 0"  # as in docs/features.md
+
 
 # Any load on each kind of deployment
 
@@ -30,13 +39,10 @@ def on_node(load: Load, side: Side, *options: str) -> Figures:
         return watch(traffic, server)
 
 
-def on_new_replica(load: Load, side: Side) -> Figures:
+def on_new_replica(load: Load, side: Side, options: Sequence[str] = _ADVISED_BUFFER) -> Figures:
     """Hold a load on a server with 50 MB of data, while a replica attaches."""
-    # The primary buffers the writes during the sync, whereas Redis 8 lets the replica do that. On a
-    # fast machine they exceed the default limit of 256 MB, also with Redis' `repl-rdb-channel no`.
-    limit = "--client-output-buffer-limit", "replica 1gb 0 0"
     with (
-        new_server(side.server, "--repl-diskless-sync-delay", "0", *limit) as primary,
+        new_server(side.server, "--repl-diskless-sync-delay", "0", *options) as primary,
         new_server(side.server) as replica,
     ):
         fill(primary, 5000, 10_000)
@@ -214,6 +220,7 @@ def cases(seed: int) -> dict[str, Case]:
     """
     drawn = draw(seed)
     increments = [("ZINCRBY", TAG + b"scores", 1, member) for member in range(100)]
+    large_writes = writes("set", 10_000, clients=50, depth=10)
     return {
         "unlink": unlink,
         "expiry": partial(on_node, writes("ttl", 100, clients=50, depth=32)),
@@ -222,7 +229,8 @@ def cases(seed: int) -> dict[str, Case]:
         "large-values": large_values,
         "slow-script": slow_script,
         "loading-replica": loading_replica,
-        "full-sync": partial(on_new_replica, writes("set", 10_000, clients=50, depth=10)),
+        "full-sync": partial(on_new_replica, large_writes, options=()),
+        "full-sync-advised": partial(on_new_replica, large_writes),
         "many-clients": partial(on_cluster, Load("ZINCRBY", increments, clients=600)),
         "bus-messages": bus_messages,
         "documents": waits.documents,

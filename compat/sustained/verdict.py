@@ -23,6 +23,7 @@ WAIT_S: Final = 0.5
 _EXPIRED_S: Final = 1.0
 _SYNC_S: Final = 10.0
 _GROWTH_SHARE: Final = 0.2
+_SHARED_FACTOR: Final = 2  # if Redis exceeds a limit too, pyredis may reach twice its figure
 
 
 class Figure(NamedTuple):
@@ -53,7 +54,7 @@ def judge(ours: Figure, reference: Figure | None) -> Verdict:
     """Judge a figure, given that of Redis, or None if Redis has not run."""
     if not ours.is_excessive:
         return Verdict.HOLDS
-    if reference is not None and reference.is_excessive:
+    if reference and reference.is_excessive and ours.value <= _SHARED_FACTOR * reference.value:
         return Verdict.SHARED
     return Verdict.FAILS
 

@@ -95,6 +95,8 @@ def test_a_queue_without_arrivals_does_not_pass() -> None:
         (5, 5, [], 0),
         (6, 5, [], 1),
         (6, 6, [], 0),
+        (12, 6, [], 0),
+        (13, 6, [], 1),
         (5, 6, [], 0),
         (5, 6, ["--no-redis"], 0),
         (6, 6, ["--no-redis"], 1),
@@ -118,6 +120,16 @@ def test_exit_status(
     monkeypatch.setattr(command_line, "cases", lambda seed: {"case": case})
     monkeypatch.setattr(command_line, "redis_server", lambda: "redis-server")
     assert command_line.main(options) == status
+
+
+@pytest.mark.parametrize(("figure", "status"), [("full syncs", 0), ("failovers", 1)])
+def test_an_expected_failure_covers_only_its_figures(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], figure: str, status: int
+) -> None:
+    cases = {"full-sync": lambda side: {figure: Figure(2, limit=1)}}
+    monkeypatch.setattr(command_line, "cases", lambda seed: cases)
+    assert command_line.main(["--no-redis"]) == status
+    assert "0 of 1 cases pass" in capsys.readouterr().out
 
 
 def test_each_seed_has_all_deployments_and_kinds_of_writes() -> None:
