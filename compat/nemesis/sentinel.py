@@ -13,7 +13,7 @@ from compat.nemesis.deployment import CLIENT_OPTIONS, TAGS, Deployment, Roles, S
 from pyredis import local
 from pyredis.protocol.client.blocking import ClientError
 from pyredis.protocol.client.info import parse_info, parse_pairs
-from pyredis.tools.service import ask_primary
+from pyredis.tools.service.primary import ask_primary
 
 _FAILOVER_TIMEOUT_MS = 10_000
 _BEFORE_SELECTION = ("wait_start", "select_slave")

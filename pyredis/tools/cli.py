@@ -59,7 +59,7 @@ COMMANDS: Final = {
         "pyredis.tools.doctor.command", "check that a group would survive the loss of its primary"
     ),
     "service": Command(
-        "pyredis.tools.service", "start, probe and stop a server for Docker or Kubernetes"
+        "pyredis.tools.service.command", "start, probe and stop a server for Docker or Kubernetes"
     ),
     "why": Command(
         "pyredis.tools.why",

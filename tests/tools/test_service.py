@@ -11,20 +11,20 @@ import pytest
 from pyredis import local, testing
 from pyredis.persistence.aof.position import Position
 from pyredis.protocol.client.blocking import ClientError, Target
-from pyredis.tools import service
 from pyredis.tools.console import ToolError
-from pyredis.tools.service import (
+from pyredis.tools.service.files import node_lines, sentinel_lines
+from pyredis.tools.service.primary import (
     Answer,
     Replace,
     Replica,
     Wait,
+    ask_first_primary,
+    ask_sentinels,
     choose_primary,
     compare,
     informed_sentinels,
-    node_lines,
-    read_settings,
-    sentinel_lines,
 )
+from pyredis.tools.service.settings import read_settings
 from tests.support import ROOT
 
 ENVIRONMENT = {
@@ -131,7 +131,7 @@ def test_a_leader_names_the_promoted_replica_before_its_failover_ends() -> None:
     }
     leader = Mock(call=lambda _, subcommand, *arguments: replies[subcommand])
     settings = Mock(sentinels=["s1"], connect=lambda *_: contextlib.nullcontext(leader))
-    [answer] = service.ask_sentinels(settings)
+    [answer] = ask_sentinels(settings)
     assert (answer.epoch, answer.primary) == (3, "b")
 
 
@@ -147,12 +147,12 @@ def test_sentinels_without_state_find_the_primary_after_a_failover(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     with testing.Server() as first, first.client() as client:
-        monkeypatch.setattr(service, "NODE_PORT", first.port)
+        monkeypatch.setattr("pyredis.tools.service.primary.NODE_PORT", first.port)
         settings = SENTINEL._replace(first_primary="127.0.0.1", password="")
-        assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.1")]
+        assert ask_first_primary(settings) == [Answer(0, "127.0.0.1")]
         client.replicaof("127.0.0.2", 1)
-        assert service.ask_first_primary(settings) == [Answer(0, "127.0.0.2:1")]
-    assert service.ask_first_primary(settings) == []
+        assert ask_first_primary(settings) == [Answer(0, "127.0.0.2:1")]
+    assert ask_first_primary(settings) == []
 
 
 def deployed_group(*options: str) -> list[local.Process]:

@@ -16,9 +16,10 @@ from prompt_toolkit.document import Document
 from pyredis.base.system import processes
 from pyredis.protocol.client import blocking
 from pyredis.testing import Server
-from pyredis.tools import service
 from pyredis.tools.files import aof_survey
 from pyredis.tools.redis_cli import prompt, session
+from pyredis.tools.service import command as service
+from pyredis.tools.service import settings as service_settings
 from pyredis.tools.up import control
 from tests.tools.peers import encode, info
 from tests.tools.samples import GOOD, RDB, SMALL, TIMED, aof, sealed
@@ -101,7 +102,7 @@ def test_service(shell: Shell, monkeypatch: pytest.MonkeyPatch) -> None:
         return {"config-epoch": str(epoch), "ip": primary, "port": "6379", **times}
 
     def main(*arguments: Any, run: Any = service.main) -> int:
-        service._logged.clear()  # as in a new process
+        service_settings._logged.clear()  # as in a new process
         return run(*arguments)
 
     shell.patch(processes, "restart", restart)
