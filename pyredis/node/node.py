@@ -226,6 +226,8 @@ class DataNode(Node):
         """
         if self.engine.loading or self.saver.disk is None or self.child.purpose:
             return
+        if self.replication.give_back.is_waiting:
+            return
         self.aof.rewriter.start_if_scheduled()
         self.saver.check_save_points()
         self.aof.rewriter.start_if_needed()

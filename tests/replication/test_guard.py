@@ -188,6 +188,28 @@ def test_a_key_that_expires_during_the_restart_is_deleted_on_the_replica_too() -
     assert primary("DBSIZE") == replica("DBSIZE") == 1
 
 
+def test_expired_keys_are_deleted_in_their_own_database() -> None:
+    group, primary, (replica,) = group_of(1)
+    primary.client.pipeline("SELECT 3", "SET brief 1 PX 500", "SAVE", "SELECT 0", "SET brief 1")
+    primary.kill()
+    group.wait(600)
+    primary.boot()
+    group.wait_for_links(RECOVERY_MS)
+    assert replica("GET", "brief") == b"1"
+    assert replica.digest() == primary.digest()
+
+
+def test_a_long_save_of_the_replica_yields_to_the_copy() -> None:
+    group, primary, (replica,) = group_of(1, save="1 1")
+    replica.children.auto = False
+    fill(primary)
+    group.wait_until(lambda: replica.children.at_work)
+    crash(primary)
+    group.wait_until(lambda: not is_loading(primary("GET", "k")), 2000)
+    assert primary("GET", "k") == b"1"
+    assert not primary.logged("cannot copy")
+
+
 # Meanwhile
 
 

@@ -39,19 +39,32 @@ class GiveBack:
         self._child = replication.saver.child
         self._is_running = False  # the child's pipe is ours
         self._has_child = False  # and the child has not exited
+        self.is_waiting = False  # for another child to end; no further one may start
+        replication.engine.cron_jobs.append(self._cron)
 
     def send_piece(self) -> None:
         """Send the next piece of the snapshot, as soon as the child has produced it."""
+        replication, child = self._replication, self._child
+        self.is_waiting = not self._is_running and bool(child.purpose or child.has_stream)
+        if self.is_waiting:  # The other child must yield, since the whole group is waiting.
+            if child.has_stream:
+                replication.primary.disconnect_all()
+            child.kill()
+            return
         if not self._is_running and not self._start():
             return
-        replication, child = self._replication, self._child
         data = child.read_stream(CHUNK_BYTES)
         child.watch_stream(self.send_piece if data is None else None)
         if data is not None:
             replication.perform(replication.replica.give_back(data))
 
+    def _cron(self) -> None:
+        if self.is_waiting:
+            self.send_piece()
+
     def stop(self) -> None:
         """Release the child process and its pipe, because the link is closed."""
+        self.is_waiting = False
         if self._is_running:
             self._is_running = False
             if self._has_child:
@@ -70,10 +83,6 @@ class GiveBack:
             return True
 
         try:
-            if child.purpose or child.has_stream:  # It must yield: the whole group is waiting.
-                replication.primary.disconnect_all()
-                child.kill()
-                raise BlockingIOError(0, "another child process has to end first")
             child.start_stream("sync", STREAM_TITLE, job, lambda end: self._on_child_end())
         except OSError as error:
             reason = f"Cannot give the data back to the primary yet: {error.strerror}"

@@ -81,8 +81,8 @@ class TakeBack:
         replication.primary.drop_backlog()
         replication.history.start_new()
         self._engine.data_replaced()
-        replication.restore_history(dataset)
         replication.primary.force_select()
+        replication.restore_history(dataset)
         replication.guard.on_taken_back()
         replication.hooks.on_taken_back()
 
