@@ -222,3 +222,18 @@ def test_the_causes_of_a_run_are_a_request_of_their_own(has_run: bool) -> None:
         assert "because" not in ask(sandbox, "run", scenario=text)["story"]["outages"][0]
     (outage,) = ask(sandbox, "causes", scenario=text)["story"]["outages"]
     assert outage["because"]["text"] == "because of 'kill a'"
+
+
+@pytest.mark.parametrize(
+    ("library", "line"),
+    [
+        ("lupa", "load w to a mix scripts"),
+        ("numpy", "load w to a mix vectors"),
+        ("numpy", "at 1s a: vadd v VALUES 1 1 e"),
+    ],
+)
+def test_a_browser_refuses_what_needs_a_compiled_library(monkeypatch, library, line) -> None:
+    scenario = f"nodes a\n{line}\nend 2s\n"
+    assert "story" in ask(Sandbox(), "run", scenario=scenario)
+    monkeypatch.setitem(sys.modules, library, None)
+    assert "cannot run in the browser" in ask(Sandbox(), "run", scenario=scenario)["error"]

@@ -56,7 +56,11 @@ _STEPS_MAX: Final = 2000
 _END_MAX_US: Final = 600 * US_PER_S
 _RUNS_KEPT: Final = 3
 _INVALID_SEED: Final = "The seed must be a number of at most 15 digits."
-_LUA_COMMANDS: Final = ("EVAL", "FCALL", "FUNCTION", "SCRIPT")
+_COMPILED: Final = (
+    # What needs a compiled library: its name, the library, its family in a mix, and its commands.
+    ("Lua scripts", "lupa", "scripts", ("EVAL", "FCALL", "FUNCTION", "SCRIPT")),
+    ("Vector sets", "numpy", "vectors", ("VADD", "VEMB", "VLINKS", "VREM", "VSIM")),
+)
 
 
 class RequestError(Exception):
@@ -333,7 +337,8 @@ def _check_limits(scenario: Scenario) -> None:
     if scenario.end_us > _END_MAX_US:
         raise _too_large(f"a length of {show_time(_END_MAX_US)}")
     commands = [each.argv[0].upper() for each in scenario.commands]
-    has_scripts = any("scripts" in load.mix for load in scenario.loads)
-    needs_lua = has_scripts or any(each.startswith(_LUA_COMMANDS) for each in commands)
-    if needs_lua and find_spec("lupa") is None:
-        raise RequestError("Lua scripts cannot run in the browser; use 'pyredis lab serve'.")
+    families = {family for load in scenario.loads for family in load.mix}
+    for name, library, family, prefixes in _COMPILED:
+        is_used = family in families or any(each.startswith(prefixes) for each in commands)
+        if is_used and find_spec(library) is None:
+            raise RequestError(f"{name} cannot run in the browser; use 'pyredis lab serve'.")
