@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import struct
 import subprocess
 import sys
 from pathlib import Path
@@ -17,7 +18,7 @@ from pyredis.data.codec.module_data import Field, encode_fields, module_id_of
 from pyredis.local import LocalServer
 from pyredis.modules.vectorset.filters import Filter
 from pyredis.modules.vectorset.graph import Graph, GraphNode
-from pyredis.modules.vectorset.vectors import BYTES, Vector, singles
+from pyredis.modules.vectorset.vectors import BYTES, FLOATS, Vector, single, singles
 from pyredis.protocol.resp import Error
 from tests.support import ReplyError, new_client
 from tests.support.payloads import seal
@@ -51,6 +52,17 @@ def test_each_vector_is_found_in_a_set_of_several_blocks(quantization) -> None:
         client("VADD", "v", "FP32", vector, name, quantization)
     for name in range(9):
         assert client("VSIM", "v", "ELE", name, "COUNT", 1) == [b"%d" % name]
+
+
+def test_the_products_of_a_score_are_added_from_left_to_right() -> None:
+    """The last digits depend on the order of the sum, which numpy may choose by the processor."""
+    rng = Random(1)
+    for _ in range(200):
+        vector = FLOATS.encode(singles(rng.gauss() for _ in range(64)))
+        dot = 0.0
+        for component in struct.unpack("<64f", vector.data):
+            dot += component * component
+        assert FLOATS.distances(vector, [vector], 64)[0] == single(max(0, 1 - dot))
 
 
 @pytest.mark.slow

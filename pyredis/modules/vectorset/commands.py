@@ -22,6 +22,7 @@ from pyredis.modules.vectorset.vectors import (
     FLOATS,
     Projection,
     Vector,
+    np,
     single,
     singles,
 )
@@ -236,7 +237,9 @@ def _nearest(
     """Return the ``count`` of ``nodes`` that are nearest to ``query``, with their distances."""
     stored = [node.vector for node in nodes]
     distances = graph.quantization.distances(query, stored, graph.dimensions)
-    order = distances.argsort(kind="stable")[:count].tolist()  # among equals, the oldest first
+    # Sorting the bare numbers takes a fraction of the time of a stable sort of their positions.
+    near = np.flatnonzero(distances <= np.sort(distances)[:count].max(initial=0))
+    order = near[distances[near].argsort(kind="stable")[:count]].tolist()  # the oldest first
     return [(nodes[at], float(distances[at])) for at in order]
 
 

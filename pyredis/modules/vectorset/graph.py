@@ -26,6 +26,7 @@ SKETCH_DIMENSIONS: Final = 64
 LEVEL_MAX: Final = 16
 _M_USED_MAX: Final = 24  # a larger M is stored, but more links would only cost time
 _BEAM: Final = 32
+_SMALL: Final = 1024  # a search reaches most of so few nodes, so they are measured at once
 _GOLDEN: Final = 0x9E3779B97F4A7C15  # 2^64 divided by the golden ratio
 
 
@@ -111,6 +112,8 @@ class Graph:
         nearest = [self.entry]
         self.nodes[uid] = GraphNode(name, vector, attributes, [[] for _ in range(level + 1)])
         distances = self._distances_from(uid)
+        if len(self.nodes) <= _SMALL:
+            distances.measure(list(self.nodes))
         for layer in range(top_level, -1, -1):
             nearest = self._search(distances, nearest, layer, _BEAM if layer <= level else 2)
             if layer <= level:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from array import array
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
 from pyredis.base.starting import load
@@ -66,20 +66,13 @@ def _normalized(values: Array) -> tuple[Array, float]:
     return (values / norm, float(norm)) if norm else (values, 1.0)
 
 
-def _blocks(vectors: Sequence[Vector], kind: str) -> Iterator[Array]:
-    """Yield matrices that have the vectors as their rows. There must be at least one vector."""
+def _by_blocks(compute: Callable[[Array], Array], vectors: Sequence[Vector], kind: str) -> Array:
+    """Return the joined results for matrices whose rows are the vectors, at least one."""
     rows = [vector.data for vector in vectors]
     step = _BLOCK_BYTES // len(rows[0])
-    for at in range(0, len(rows), step):
-        block = rows[at : at + step]
-        yield np.frombuffer(b"".join(block), kind).reshape(len(block), -1)
-
-
-def _dots(query: Vector, vectors: Sequence[Vector], kind: str, wide: str) -> Array:
-    """Return the dot products, computed in a type that is ``wide`` enough for each term."""
-    wanted = np.frombuffer(query.data, kind).astype(wide)
-    # Unlike the operator @, einsum uses no threads, and no code that is chosen by the processor.
-    return np.concatenate([np.einsum("ij,j", block, wanted) for block in _blocks(vectors, kind)])
+    blocks = (rows[at : at + step] for at in range(0, len(rows), step))
+    matrices = (np.frombuffer(b"".join(block), kind).reshape(len(block), -1) for block in blocks)
+    return np.concatenate(list(map(compute, matrices)))
 
 
 class Quantization(ABC):
@@ -134,7 +127,12 @@ class _Floats(Quantization):
         return Vector(unit.astype("<f4").tobytes(), norm)
 
     def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
-        return 1 - _dots(query, vectors, "<f4", "f8")
+        def negated_dots(rows: Array) -> Array:
+            # numpy may reorder additions, but must subtract from left to right.
+            return np.subtract.reduce(rows * wanted, axis=1, initial=0)
+
+        wanted = np.frombuffer(query.data, "<f4").astype("f8")  # which makes each product exact
+        return 1 + _by_blocks(negated_dots, vectors, "<f4")
 
 
 class _Bytes(Quantization):
@@ -154,7 +152,8 @@ class _Bytes(Quantization):
         return Vector(levels.astype("i1").tobytes(), norm, peak)
 
     def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
-        dots = _dots(query, vectors, "i1", "i4").astype("f4")
+        wanted = np.frombuffer(query.data, "i1").astype("i4")  # so the sums are exact in any order
+        dots = _by_blocks(lambda rows: np.einsum("ij,j", rows, wanted), vectors, "i1").astype("f4")
         steps = np.array([vector.peak for vector in vectors], "f4") / _INT8_MAX
         return 1 - dots * (steps * np.float32(query.peak / _INT8_MAX))
 

@@ -194,7 +194,7 @@ setmetatable(host, {
   __index = function(_, name)
     local work = reserved_host_function(name)
     -- A function that returns a number needs no memory.
-    local is_numeric = name == "clock" or name == "random31" or match(name, "^bit_[^t]")
+    local is_numeric = name == "clock" or name == "random31" or name == "huge_word"
     if not is_numeric then work = with_reserve(work) end
     host[name] = work
     return work
