@@ -41,7 +41,7 @@ class EndAttempt(NamedTuple):
 class Apply(NamedTuple):
     """Run the commands in these bytes, and then call ``Target.on_applied`` or ``fail``.
 
-    On the main channel, stop after a time slice.
+    Stop after a time slice. The next ``Apply`` of the channel begins with what is left.
     """
 
     channel: Channel

@@ -36,6 +36,7 @@ from pyredis.cluster.migration.task import State, Task, find_source, ranges_text
 from pyredis.cluster.migration.trimming import Trimmer
 from pyredis.cluster.model import slots
 from pyredis.cluster.rules import claims
+from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.state_machine_component import StateMachineComponent
 from pyredis.protocol.resp import Error
 from pyredis.replication.incoming_stream import BrokenStreamError
@@ -310,17 +311,15 @@ class Migrations(StateMachineComponent):
             self._incoming[channel].open(Address(f"{host}:{port}", ""))
         stream = self._incoming[channel]
         try:
-            if channel is Channel.MAIN:
-                size, rest = stream.apply_for_a_while(outcome.data)
-            else:
-                size, rest = len(stream.apply(outcome.data)), b""
+            size = len(stream.apply(outcome.data, self.engine.clock_ns() + TIME_SLICE_NS))
         except BrokenStreamError as error:
             if task.is_running:
                 reason = f"{channel.value} - A command of the source has failed: {error}"
                 self.perform(task.fail(now_ms, reason))
             return
         if task.is_running:  # One of the commands may have canceled it.
-            self.perform(task.on_applied(now_ms, channel, size, rest, is_end=stream.has_ended))
+            is_behind, is_end = stream.is_behind, stream.has_ended
+            self.perform(task.on_applied(now_ms, channel, size, is_behind=is_behind, is_end=is_end))
 
     def channel_of(self, session: Session) -> Channel | None:
         """Return the channel whose commands a session runs on this target, or None."""

@@ -135,7 +135,9 @@ class Target(Task):
         self._line = b""  # an incomplete reply. Only one channel waits for a reply at a time.
         self._buffer: deque[bytes] = deque()  # the writes that have yet to be applied
         self.buffered_bytes = 0
-        self._is_held = False  # the main channel is not being read
+        self._held: set[Channel] = set()  # the channels that are not being read
+        self._behind: Channel | None = None  # the channel whose last ``Apply`` has left commands
+        self._late_failure = ""  # how the snapshot channel was lost while it was behind
         self._applied_bytes = 0  # of the writes on the main channel
         self._acked_bytes = 0
         self._is_replicated: Callable[[], bool] | None = None  # while we wait for the replicas
@@ -156,6 +158,8 @@ class Target(Task):
         return self._timeout_at_ms()
 
     def _is_applying(self) -> bool:
+        if self._behind is not None:
+            return True
         has_new_writes = self.state is State.WAIT_STREAM_EOF and bool(self._buffer)
         return has_new_writes or self.state is State.STREAMING_BUFFER
 
@@ -174,26 +178,37 @@ class Target(Task):
             elif isinstance(event, Received):
                 self._on_data(now_ms, channel, event.data)
             elif isinstance(event, Lost):
-                del self._channels[event.link]
-                self._fail(now_ms, f"{channel.value} - {event.reason or 'Connection is closed'}")
+                reason = f"{channel.value} - {event.reason or 'Connection is closed'}"
+                if channel is self._behind is Channel.SNAPSHOT:
+                    self._late_failure = reason  # SNAPSHOT-EOF may be among the waiting commands.
+                else:
+                    del self._channels[event.link]
+                    self._fail(now_ms, reason)
         return self._take_outcomes()
 
     def on_applied(
-        self, now_ms: int, channel: Channel, size: int, rest: bytes, *, is_end: bool
+        self, now_ms: int, channel: Channel, size: int, *, is_behind: bool, is_end: bool
     ) -> list[Outcome]:
         """Continue after ``Apply`` has run ``size`` bytes of complete commands.
 
-        ``is_end`` says that the last of them was SNAPSHOT-EOF or STREAM-EOF. ``rest`` is the data
-        for which the time slice was too short.
+        ``is_end`` says that the last of them was SNAPSHOT-EOF or STREAM-EOF. ``is_behind`` says
+        that the time slice was too short for all commands.
         """
+        self._behind = channel if is_behind and not is_end else None
         if channel is Channel.SNAPSHOT:
             if is_end:
                 self._on_snapshot_end()
+            elif is_behind:
+                self._hold(channel)
+            elif self._late_failure:
+                self._fail(now_ms, self._late_failure)
+            else:
+                self._resume(channel)
         elif is_end:
             self._set_state(State.TAKEOVER)
             self._out.append(TakeOver(self.slots))
         else:
-            self._on_writes_applied(now_ms, size, rest)
+            self._on_writes_applied(now_ms, size)
         return self._take_outcomes()
 
     def on_claimed(self) -> list[Outcome]:
@@ -328,29 +343,32 @@ class Target(Task):
         default_bytes = self.settings.client_output_buffer_limit.replica.hard_bytes
         limit_bytes = self.settings.replica_full_sync_buffer_limit or default_bytes
         if 0 < limit_bytes <= self.buffered_bytes:
-            self._hold()  # Further writes wait on the source, up to its output limit for replicas.
+            # Further writes wait on the source, up to its output limit for replicas.
+            self._hold(Channel.MAIN)
 
-    def _hold(self) -> None:
-        if not self._is_held:
-            self._is_held = True
-            self._out.append(Hold(self._link(Channel.MAIN)))
+    def _hold(self, channel: Channel) -> None:
+        if channel not in self._held:
+            self._held.add(channel)
+            self._out.append(Hold(self._link(channel)))
 
-    def _resume(self) -> None:
-        if self._is_held:
-            self._is_held = False
-            self._out.append(Resume(self._link(Channel.MAIN)))
+    def _resume(self, channel: Channel) -> None:
+        if channel in self._held:
+            self._held.remove(channel)
+            self._out.append(Resume(self._link(channel)))
 
     def _on_snapshot_end(self) -> None:
         link = self._link(Channel.SNAPSHOT)
         del self._channels[link]
         self._out += [Close(link), SnapshotApplied(*self._identity(), self.buffered_bytes)]
-        self._hold()  # Otherwise a busy source could refill the buffer as fast as we empty it.
+        self._hold(Channel.MAIN)  # A busy source could refill the buffer as fast as we empty it.
         self._set_state(State.STREAMING_BUFFER)
         self.snapshot_state = SnapshotState.COMPLETED
 
     def _apply_next_piece(self, now_ms: int) -> None:
         self._last_io_ms = now_ms
-        if self._buffer:
+        if self._behind is not None:
+            self._out.append(Apply(self._behind, b""))
+        elif self._buffer:
             piece = self._buffer.popleft()
             self.buffered_bytes -= len(piece)
             self._out.append(Apply(Channel.MAIN, piece))
@@ -358,18 +376,15 @@ class Target(Task):
             self._set_state(State.WAIT_STREAM_EOF)
             if "keep-keys" in self.settings.ha_extensions:
                 self._is_replicated = self._watch_replicas()
-            self._resume()
+            self._resume(Channel.MAIN)
             self._send_ack(now_ms)
 
-    def _on_writes_applied(self, now_ms: int, size: int, rest: bytes) -> None:
+    def _on_writes_applied(self, now_ms: int, size: int) -> None:
         self._applied_bytes += size
-        if rest:
-            self._buffer.appendleft(rest)
-            self.buffered_bytes += len(rest)
         if self.state is State.WAIT_STREAM_EOF:
             self._send_ack(now_ms)  # A paused source waits only as long as it sees progress.
-            if not self._buffer:
-                self._resume()
+            if not self._is_applying():
+                self._resume(Channel.MAIN)
         elif self._applied_bytes - self._acked_bytes >= ACK_BYTES:
             self._send_ack(now_ms)
 

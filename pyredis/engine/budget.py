@@ -23,6 +23,7 @@ from collections.abc import Callable
 from typing import Final
 
 TIME_SLICE_NS: Final = 10_000_000
+NO_DEADLINE_NS: Final = 1 << 63
 SHARE_FACTOR: Final = 3
 SHARE_MAX_NS: Final = SHARE_FACTOR * TIME_SLICE_NS
 SHARE_MIN_NS: Final = 500_000

@@ -316,17 +316,18 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
 
     Stops when no complete request is left, when the session blocks or closes, or when its time
     slice is used up and the other clients have their turn. The slice lasts for at least
-    ``requests_min`` requests.
+    ``requests_min`` requests. That of a trusted session ends at its ``deadline_ns``.
     """
     reader = session.reader
     bulk_max_bytes = engine.config.proto_max_bulk_len
+    slice_end_ns = engine.clock_ns() + TIME_SLICE_NS
+    slice_end_count = session.requests + requests_min
     if session.trusted:
+        slice_end_ns, slice_end_count = session.deadline_ns, 0
         bulk_max_bytes = sys.maxsize  # the primary or the AOF has already accepted these requests
     elif session.replica is not None:
         session.replica.acked_ms = engine.monotonic_ms  # any input shows that the replica is alive
     may_be_large = reader.held_bytes >= LARGE_REQUEST_BYTES and not session.trusted
-    slice_end_ns = engine.clock_ns() + TIME_SLICE_NS
-    slice_end_count = session.requests + requests_min
     while session.blocked is None and not session.closing and not session.is_preempted:
         # The parser accepts only small requests from a client that has yet to authenticate.
         is_authenticated = session.authenticated or not engine.needs_password
@@ -349,7 +350,7 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
         else:
             execute(engine, session, argv)
         is_overdue = engine.clock_ns() > slice_end_ns and session.requests >= slice_end_count
-        if is_overdue and reader.has_input and not session.trusted:
+        if is_overdue and reader.has_input:
             engine.unblocker.end_time_slice(session)
     if session.multi:
         engine.client_memory.update(session)  # the commands queued for EXEC use memory

@@ -87,7 +87,7 @@ def serve(  # noqa: C901
     parsed = len(requests)
     if parsed != 1:
         is_pipeline = True
-        end_ns = clock_ns() + TIME_SLICE_NS
+        end_ns = session.deadline_ns if session.trusted else clock_ns() + TIME_SLICE_NS
         if not (requests or plain_only):
             requests, rest = _parse_one_word(session, rest)
             parsed = len(requests)
@@ -95,7 +95,7 @@ def serve(  # noqa: C901
     start_ns = clock_ns()
     for argv in requests:
         if is_pipeline and (
-            (start_ns > end_ns and parsed > WHOLE_PIPELINE_MAX and not session.from_primary)
+            (start_ns > end_ns and (parsed > WHOLE_PIPELINE_MAX or session.trusted))
             or session.closing
             or session.blocked is not None
         ):
@@ -267,7 +267,7 @@ def _unparsed(engine: Engine, session: Session, requests: Requests, first: list[
 
 def _interrupt(engine: Engine, session: Session, requests: Requests, first: list[bytes]) -> bytes:
     """Stop a pipeline whose client is closing, blocked or out of time; return the rest of it."""
-    if not (session.closing or session.blocked is not None or session.trusted):
+    if not session.closing and session.blocked is None:
         engine.unblocker.end_time_slice(session)
     return _unparsed(engine, session, requests, first)
 

@@ -7,12 +7,18 @@ command), it sees expired keys, and its replies are discarded.
 A read from the link can end anywhere, even inside a command. The replication offset counts only
 complete *units*: a command, or a transaction from MULTI to EXEC. So ``apply`` keeps the bytes of an
 incomplete unit until the rest arrives. If the link is lost first, PSYNC requests them again.
+
+One read can hold more commands than the clients should wait for. So ``apply`` takes a deadline,
+after which the engine starts no further command. The stream keeps the rest for the next call.
 """
 
 from __future__ import annotations
 
+from collections import deque
 from typing import TYPE_CHECKING, Final
 
+from pyredis.engine import general
+from pyredis.engine.budget import NO_DEADLINE_NS
 from pyredis.engine.hotpath import INPUT_MAX_BYTES
 from pyredis.protocol.requests import RequestReader
 from pyredis.protocol.resp import encode_command
@@ -38,9 +44,10 @@ class IncomingStream:
         self._engine = engine
         self.session: Session | None = None  # None while the link is down
         self.db_index = 0  # the database that the next session begins with
-        self.unapplied_bytes = 0  # the total size of the next two lists
+        self.is_behind = False  # ``apply`` has reached its deadline, and must be called again
         self._incomplete: list[bytes] = []  # fed to the session, but not yet a complete unit
-        self._postponed: list[bytes] = []  # received during a client pause, and not yet fed
+        self._postponed: deque[bytes] = deque()  # received, but not yet fed
+        self._incomplete_bytes = self._postponed_bytes = 0
         self._open_multi: object = None  # the transaction with which ``_incomplete`` begins, if any
 
     def open(self, address: Address) -> None:
@@ -69,60 +76,76 @@ class IncomingStream:
     def _discard_unapplied(self) -> None:
         self._incomplete.clear()
         self._postponed.clear()
-        self.unapplied_bytes = 0
+        self._incomplete_bytes = self._postponed_bytes = 0
+        self.is_behind = False
 
-    def apply(self, data: bytes) -> bytes:
-        """Execute the next bytes of the stream, and return the bytes that are now fully applied.
+    @property
+    def unapplied_bytes(self) -> int:
+        """The number of bytes that were received, and that ``apply`` has not yet returned."""
+        return self._incomplete_bytes + self._postponed_bytes
+
+    def postpone(self, data: bytes) -> None:
+        """Keep the next bytes of the stream until ``apply`` is called."""
+        for start in range(0, len(data), INPUT_MAX_BYTES):
+            self._postponed.append(data[start : start + INPUT_MAX_BYTES])
+        self._postponed_bytes += len(data)
+
+    def apply(self, data: bytes, deadline_ns: int = NO_DEADLINE_NS) -> bytes:
+        """Execute what has waited and then ``data``. Return the bytes that are now fully applied.
 
         These end with a complete *unit*: a command, or a whole transaction. The caller advances the
         offset by their length. Raises BrokenStreamError.
         """
         session = self.session
         assert session is not None
-        fed = self._feed(session, data)
+        self.postpone(data)
+        self._feed(session, deadline_ns)
         if session is not self.session:  # A command of the stream has ended the replication.
             return b""
-        self._incomplete.append(fed)
-        self.unapplied_bytes += len(fed)
+        self.is_behind = session.is_preempted or bool(self._postponed)
         if session.closing:
             raise BrokenStreamError
         if self._has_no_complete_unit(session):
             # A large unit arrives in many pieces. Joining them each time would take quadratic time.
             return b""
-        # The last complete request ends in the newest piece. The view avoids a copy of that piece.
-        end = len(fed) - session.reader.unfinished_bytes
-        complete = b"".join([*self._incomplete[:-1], memoryview(fed)[:end]])
-        rest = fed[end:]
+        complete, rest = _split(self._incomplete, session.reader.unfinished_bytes)
         if session.multi is not None:
             start = _start_of_open_transaction(complete, session)
             complete, rest = complete[:start], complete[start:] + rest
         self._incomplete = [rest]
-        self.unapplied_bytes = len(rest)
+        self._incomplete_bytes = len(rest)
         self._open_multi = session.multi
         return complete
 
-    def _feed(self, session: Session, data: bytes) -> bytes:
-        """Give ``data`` to the engine. Return the part that was fed: all, unless an error came."""
+    def _feed(self, session: Session, deadline_ns: int) -> None:
+        """Give the postponed bytes to the engine, until the deadline or an error."""
         engine = self._engine
         engine.own_writes.begin_stream()
         engine.ks.ignore_expiry = True  # Only the primary decides when a key has expired.
-        position = 0
+        session.deadline_ns = deadline_ns
         try:
-            while position < len(data) and not session.closing:
-                engine.feed(session, data[position : position + INPUT_MAX_BYTES])
-                position += INPUT_MAX_BYTES
+            if session.is_preempted:
+                session.is_preempted = False
+                general.drain(engine, session)
+            while self._postponed and not session.closing and not session.is_preempted:
+                piece = self._postponed.popleft()
+                self._postponed_bytes -= len(piece)
+                self._incomplete.append(piece)
+                self._incomplete_bytes += len(piece)
+                engine.feed(session, piece)
+                if self._postponed and engine.clock_ns() > deadline_ns:
+                    break
         finally:
             engine.ks.ignore_expiry = False
             engine.own_writes.end_stream()
         self._discard_replies(session)
-        return data[:position]
 
     def _discard_replies(self, session: Session) -> None:
         session.out.clear()  # The primary expects no replies.
 
     def _has_no_complete_unit(self, session: Session) -> bool:
         """Return whether all unapplied bytes belong to one unfinished command or transaction."""
-        is_one_command = session.reader.unfinished_bytes == self.unapplied_bytes
+        is_one_command = session.reader.unfinished_bytes == self._incomplete_bytes
         # Each MULTI creates a new list of commands, so the same list means the same transaction.
         is_one_transaction = session.multi is not None and session.multi is self._open_multi
         return is_one_command or is_one_transaction
@@ -134,24 +157,16 @@ class IncomingStream:
         parsed = received[: len(received) - self.session.reader.unfinished_bytes]
         return parsed[: _start_of_last_unit(parsed)]
 
-    # During CLIENT PAUSE, the dataset must not change.
 
-    @property
-    def has_postponed(self) -> bool:
-        """Whether any bytes wait for the end of a client pause."""
-        return bool(self._postponed)
-
-    def postpone(self, data: bytes) -> None:
-        """Keep the next bytes of the stream until ``take_postponed``."""
-        self._postponed.append(data)
-        self.unapplied_bytes += len(data)
-
-    def take_postponed(self) -> bytes:
-        """Remove and return the postponed bytes, for ``apply``."""
-        data = b"".join(self._postponed)
-        self._postponed.clear()
-        self.unapplied_bytes -= len(data)
-        return data
+def _split(pieces: list[bytes], rest_bytes: int) -> tuple[bytes, bytes]:
+    """Return the content of ``pieces`` in two parts, the second of this size, with one copy."""
+    last = len(pieces) - 1
+    while rest_bytes > len(pieces[last]):
+        rest_bytes -= len(pieces[last])
+        last -= 1
+    view = memoryview(pieces[last])
+    end = len(view) - rest_bytes
+    return b"".join([*pieces[:last], view[:end]]), b"".join([view[end:], *pieces[last + 1 :]])
 
 
 def _start_of_open_transaction(requests: bytes, session: Session) -> int:

@@ -200,6 +200,7 @@ class Replica:
         self._why_no_full_sync = why_no_full_sync
         self.state = State.NONE
         self.is_suspended = False  # if True, no connection is attempted before the next ``follow``
+        self.is_held = False  # the link is not read, because the stream is behind
         self.host = ""
         self.port = 0
         self.transfer = Transfer()  # the full sync in progress, or the last one
@@ -313,6 +314,13 @@ class Replica:
         """Send REPLCONF ACK now, in response to REPLCONF GETACK."""
         if self.state is State.CONNECTED:
             self._send_ack(now_ms)
+        return self._take_outputs()
+
+    def hold(self, *, wanted: bool) -> list[Outcome]:
+        """Stop or resume reading the stream. What is not read waits on the primary."""
+        if self._link is not None:
+            self.is_held = wanted
+            self._out.append(Hold(self._link) if wanted else Resume(self._link))
         return self._take_outputs()
 
     def give_back(self, piece: bytes) -> list[Outcome]:
@@ -454,6 +462,7 @@ class Replica:
         if self.state not in (State.NONE, State.CONNECT):
             self._out.append(Failed(reason))
         self._early_stream.clear()
+        self.is_held = False
 
     def _send(self, *argv: bytes) -> None:
         assert self._link is not None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pyredis.base.interfaces.machine import Close, Hold, Received, Resume, Send, Tick
+from pyredis.base.interfaces.machine import Close, Hold, Lost, Received, Resume, Send, Tick
 from pyredis.cluster.migration.outcomes import Apply, Channel, Outcome
 from pyredis.cluster.migration.target import ACK_BYTES, RETRY_MS, Target
 from pyredis.cluster.migration.task import State
@@ -22,7 +22,7 @@ def apply_piece(task: Target, now_ms: int = 0) -> list[Outcome]:
     """Let the target apply the next piece of its buffer, and return what it does then."""
     (outcome,) = task.step(now_ms, Tick())
     assert isinstance(outcome, Apply)
-    return task.on_applied(now_ms, Channel.MAIN, len(outcome.data), b"", is_end=False)
+    return task.on_applied(now_ms, Channel.MAIN, len(outcome.data), is_behind=False, is_end=False)
 
 
 # The handshakes
@@ -84,7 +84,7 @@ def test_the_target_reads_no_more_writes_until_it_has_applied_its_buffer() -> No
     task = target_after(len(HANDSHAKE), repl_timeout=1)
     task.step(0, Received(MAIN, bytes(10)))
     assert {Close(SNAPSHOT), Hold(MAIN)} <= set(
-        task.on_applied(0, Channel.SNAPSHOT, 1, b"", is_end=True)
+        task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=False, is_end=True)
     )
     assert (apply_piece(task), task.buffered_bytes) == ([], 0)
     outcomes = task.step(5000, Tick())
@@ -97,17 +97,33 @@ def test_the_source_is_told_of_the_progress_through_a_large_buffer() -> None:
     task = target_after(len(HANDSHAKE))
     for size in (ACK_BYTES - 1, 1, 1):
         task.step(0, Received(MAIN, bytes(size)))
-    task.on_applied(0, Channel.SNAPSHOT, 1, b"", is_end=True)
+    task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=False, is_end=True)
     sent = [acks(apply_piece(task)) for _ in range(3)]
     assert sent == [[], [(b"streaming-buffer", ACK_BYTES)], []]
 
 
 def test_a_full_buffer_is_not_refilled_until_all_of_it_has_been_applied() -> None:
     task = target_after(len(HANDSHAKE), replica_full_sync_buffer_limit=100)
-    task.on_applied(0, Channel.SNAPSHOT, 1, b"", is_end=True)
+    task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=False, is_end=True)
     assert Resume(MAIN) in task.step(0, Tick())
     assert task.step(0, Received(MAIN, bytes(100))) == [Hold(MAIN)]
     task.step(0, Tick())
-    outcomes = task.on_applied(0, Channel.MAIN, 40, bytes(60), is_end=False)
-    assert (Resume(MAIN) in outcomes, task.buffered_bytes) == (False, 60)
+    assert Resume(MAIN) not in task.on_applied(0, Channel.MAIN, 40, is_behind=True, is_end=False)
     assert Resume(MAIN) in apply_piece(task)
+
+
+def test_the_snapshot_is_not_read_while_its_commands_wait() -> None:
+    task = target_after(len(HANDSHAKE))
+    assert task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=True, is_end=False) == [Hold(SNAPSHOT)]
+    assert task.step(0, Tick()) == [Apply(Channel.SNAPSHOT, b"")]
+    outcomes = task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=False, is_end=False)
+    assert outcomes == [Resume(SNAPSHOT)]
+
+
+@pytest.mark.parametrize(("is_end", "state"), [(True, "streaming-buffer"), (False, "failed")])
+def test_a_lost_snapshot_channel_counts_after_its_last_command(is_end: bool, state: str) -> None:
+    task = target_after(len(HANDSHAKE))
+    task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=True, is_end=False)
+    assert task.step(0, Lost(SNAPSHOT, "closed")) == []
+    task.on_applied(0, Channel.SNAPSHOT, 1, is_behind=False, is_end=is_end)
+    assert task.state.value == state

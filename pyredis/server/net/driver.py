@@ -141,18 +141,16 @@ class Driver:
     def _serve_link(self, link: Link, events: int) -> None:
         """Let a link write and read once, and choose the size of its next read."""
         start_ns = self.clock_ns()
-        had_pieces = bool(link.pieces)
         try:
             size = link.on_ready(events)
         except Exception as error:
             self._failed(link.number, error)
             return
         self._deliver_events()
-        if size >= READ_BYTES or had_pieces or link.pieces:
-            self.behind[link] = None
         if size < READ_BYTES:
             link.read_bytes = READ_BYTES
             return
+        self.behind[link] = None
         affordable_bytes = size * READ_NS // max(1, self.clock_ns() - start_ns)
         link.read_bytes = min(max(affordable_bytes, READ_BYTES), READ_MAX_BYTES)
 

@@ -19,7 +19,6 @@ import errno
 import socket
 import ssl
 from collections import deque
-from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.base.interfaces.machine import (
@@ -49,8 +48,6 @@ READ_BYTES: Final = 28 << 10
 LATE_ANSWER_S: Final = 2.0
 """How long the answer of a lookup that has outlived its link waits for the next attempt."""
 
-_SAMPLE_BYTES: Final = 512
-_SAMPLE_ARGUMENTS_MAX: Final = 6
 _CLOSED: Final = "Connection closed by peer"
 
 AddressInfo = tuple[Any, ...]
@@ -65,7 +62,6 @@ class Link:
         self._is_inbound = action.link < 0
         self.fd = -1
         self.read_bytes = READ_BYTES  # the size of the next read
-        self.pieces: deque[bytes] = deque()  # input that has been read, but not yet reported
         self._driver = driver
         self._loop = driver.loop
         self._host = action.host
@@ -210,9 +206,6 @@ class Link:
 
     def _on_readable(self) -> int:
         assert self._sock is not None
-        if self.pieces:
-            self._report_piece()
-            return 0
         try:
             data = self._sock.recv(self.read_bytes)
         except (BlockingIOError, InterruptedError):
@@ -227,11 +220,7 @@ class Link:
         return len(data)
 
     def _received(self, data: bytes) -> None:
-        self.pieces += _cut_after_short_commands(data)
-        self._report_piece()
-
-    def _report_piece(self) -> None:
-        self._driver.report(Received(self.number, self.pieces.popleft()))
+        self._driver.report(Received(self.number, data))
 
     def _ended(self) -> None:
         self.report_lost(_CLOSED)
@@ -280,8 +269,6 @@ class Link:
         if self._is_held and not self._is_lost:
             self._is_held = False
             self._driver.watch(self)
-            if self.pieces:
-                self._driver.behind[self] = None
             self._driver.want_write(self, wanted=self._waits_for_writable)
 
     # Ending
@@ -290,8 +277,6 @@ class Link:
         """Report the link as ``Lost``, once."""
         if not self._is_lost:
             self._is_lost = True
-            while self.pieces:
-                self._report_piece()
             self._stop_watching()
             self._driver.report(Lost(self.number, reason, is_refused=is_refused))
             self._driver.request_batch()
@@ -390,20 +375,6 @@ class TLSLink(Link):
     def _push(self) -> None:
         if self._outgoing.pending:
             self._write(self._outgoing.read())
-
-
-def _cut_after_short_commands(data: bytes) -> Iterator[bytes]:
-    """Cut input into pieces with little more than ``READ_BYTES`` of short commands each.
-
-    A read is large because earlier input was cheap. If short commands follow, running them all at
-    once would make a long batch. A sample with the headers of many arguments reveals them.
-    """
-    start = 0
-    for end in range(READ_BYTES, len(data), READ_BYTES):
-        if data.count(b"\r\n$", end - _SAMPLE_BYTES, end) > _SAMPLE_ARGUMENTS_MAX:
-            yield data[start:end]
-            start = end
-    yield data[start:]
 
 
 def _reason(error: OSError) -> str:
