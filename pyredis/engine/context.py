@@ -7,6 +7,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.interfaces.machine import Address
+from pyredis.data.datatypes.registry import type_of
 from pyredis.engine.sessions.description import client_line
 from pyredis.engine.sessions.session import Session
 from pyredis.protocol.resp import Reply, Wire, encode
@@ -14,7 +15,7 @@ from pyredis.protocol.resp import Reply, Wire, encode
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
     from pyredis.config.config import Config
-    from pyredis.data.keyspace.database import Database
+    from pyredis.data.keyspace.database import Database, Value
     from pyredis.data.keyspace.keyspace import Keyspace
     from pyredis.data.keyspace.unit import FeedKind
     from pyredis.engine.engine import Engine
@@ -72,6 +73,16 @@ class Context:
         if wire is None:
             wire = memo[key] = Wire([encode(make(), resp3=self.resp3)])
         return wire
+
+    def require_room_for(self, key: bytes, value: Value, db: Database | None = None) -> None:
+        """Raise Error if ``maxmemory`` leaves no room to store ``value`` instead of the key's own.
+
+        This is for a value that can be much larger than the request, such as the union of two sets.
+        """
+        if self.config.maxmemory:
+            old = (self.db if db is None else db).data.get(key)
+            freed_bytes = 0 if old is None else type_of(old).memory_bytes(old)
+            self.engine.require_room(type_of(value).memory_bytes(value) - freed_bytes)
 
     def propagate(self, *argv: bytes, only: FeedKind | None = None) -> None:
         """Propagate this command to replicas and the AOF instead of the request.

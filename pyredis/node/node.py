@@ -169,11 +169,12 @@ class DataNode(Node):
         self.sections = DATA_SECTIONS
         primary = self.replication.primary
         self.memory.reporters += [
-            lambda: self.scripting.used_bytes,
+            lambda: self.scripting.scripts_bytes + self.scripting.functions_bytes,
             # What the backlog holds beyond its size, for slow replicas, is in `not_counted`.
             lambda: min(backlog_bytes(primary), self.engine.config.repl_backlog_size),
         ]
         self.memory.not_counted += [
+            lambda: self.scripting.eval_vm_bytes + self.scripting.function_vm_bytes,
             lambda: self.aof.feed.buffered_bytes,
             functools.partial(not_counted_bytes, primary),
         ]

@@ -551,13 +551,6 @@ class Scripting:
         return 0 if self._libraries is None else len(self._libraries.functions)
 
     @property
-    def used_bytes(self) -> int:
-        """The memory used by scripts, functions and their Lua states, in bytes."""
-        return (
-            self.eval_vm_bytes + self.function_vm_bytes + self.scripts_bytes + self.functions_bytes
-        )
-
-    @property
     def eval_vm_bytes(self) -> int:
         """The memory used by the Lua state for EVAL, in bytes."""
         return 0 if self._eval is None else self.engine.host.lua_bytes(self._eval.used_bytes())

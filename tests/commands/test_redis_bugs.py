@@ -127,6 +127,7 @@ def test_a_scan_returns_each_element_once(scan: str, add: str, disturbance: str)
 # Client-side caching
 
 GROUP = "XADD k 1 a b; XADD k 2 a b; XGROUP CREATE k g 0; XREADGROUP GROUP g c COUNT 1 STREAMS k >"
+SERIES = "TS.CREATE s; TS.CREATE d; TS.CREATERULE s d AGGREGATION sum 100; TS.ADD s 1 1"
 GROUP_CHANGES = [
     "XACK k g 1", "XNACK k g FAIL IDS 1 1", "XCLAIM k g d 0 1", "XAUTOCLAIM k g c 0 0",
     "XREADGROUP GROUP g c STREAMS k >", "XREADGROUP GROUP g c STREAMS k 0", "XSETID k 9",
@@ -142,6 +143,10 @@ GROUP_CHANGES = [
         ("SET k v", "GET k", "SWAPDB 0 1"),
         ("RPUSH k a b; MSET w_a 1 w_b 2", "SORT_RO k BY w_*", "SET w_a 3"),
         ("RPUSH k 1", "SORT_RO k GET h_*->f", "HSET h_1 f v"),
+        (SERIES, "TS.GET d LATEST", "DEL s"),
+        (SERIES, "TS.INFO d", "SET s v"),
+        (SERIES, "TS.INFO s", "MOVE d 1"),
+        (f"{SERIES}; MOVE d 1", "TS.INFO s", "SELECT 1; MOVE d 0"),
     ],
 )
 def test_a_tracked_reply_is_invalidated_when_it_changes(setup: str, read: str, change: str) -> None:

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.keys import announce_arrival
-from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import Value
 from pyredis.engine.context import Context
 from pyredis.node.context import NodeContext
@@ -125,8 +124,7 @@ def _restore(
     if expiry_ms < 0:
         raise Error("ERR Invalid TTL value, must be >= 0")
     value = _decode(ctx, payload)
-    if ctx.config.maxmemory and key not in db.data:  # A payload may be compressed.
-        ctx.engine.require_room(type_of(value).memory_bytes(value))
+    ctx.require_room_for(key, value)  # A payload may be compressed.
     if expiry_ms and not options.absolute:
         expiry_ms += ctx.now_ms
         if expiry_ms > INT64_MAX:

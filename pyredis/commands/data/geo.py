@@ -403,7 +403,9 @@ def _store(ctx: Context, key: bytes, found: list[Found], query: _Query) -> int:
             member: distance_m / query.unit_m if query.store_distances else score
             for distance_m, score, member, _ in found
         }
-        db.replace(key, zset_of(ctx, pairs))
+        zset = zset_of(ctx, pairs)
+        ctx.require_room_for(key, zset)
+        db.replace(key, zset)
         db.changed(key, "geosearchstore" if query.center_from else "georadiusstore", len(found))
     elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")

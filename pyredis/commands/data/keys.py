@@ -287,8 +287,7 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
     old = target.write(destination)
     if old is not None and not replace:
         return 0
-    if ctx.config.maxmemory and old is None:
-        ctx.engine.require_room(type_of(value).memory_bytes(value))
+    ctx.require_room_for(destination, value, target)
     clone = type_of(value).copy(value)  # first, because memory may be lacking
     if old is not None:
         _remove_overwritten(ctx, target, destination)
@@ -331,6 +330,7 @@ def announce_arrival(db: Database, key: bytes) -> None:
     value = db.data[key]
     for linked in type_of(value).arrived(value, key, db.peek):
         db.changed(linked, "relink", 0)
+    db.invalidate_linked(value)
 
 
 def database(ctx: Context, arg: bytes) -> Database:

@@ -269,6 +269,7 @@ def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
     """Replace the key with ``result``, or delete the key if that is empty. Return the size."""
     db = ctx.db
     if result.members:
+        ctx.require_room_for(key, result)
         db.replace(key, result)
         db.changed(key, event)
     elif db.remove(key) is not None:  # even if expired: the event is "del"

@@ -97,7 +97,9 @@ def sort(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
     db = ctx.db
     if found:
         values = [b"" if value is None else value for value in found]
-        db.replace(options.store, List.of(values, ctx.config.list_max_listpack_size))
+        result = List.of(values, ctx.config.list_max_listpack_size)
+        ctx.require_room_for(options.store, result)
+        db.replace(options.store, result)
         db.changed(options.store, "sortstore", len(values))
     elif db.remove(options.store) is not None:  # even if expired: the event is "del"
         db.changed(options.store, "del")

@@ -85,6 +85,10 @@ class DataType(ABC, Generic[V]):
         """Update the values linked with one that was restored or moved, and return their keys."""
         return ()
 
+    def linked_keys(self, value: V) -> Iterable[bytes]:
+        """Return the keys whose replies can depend on whether this value exists."""
+        return ()
+
     # Memory
 
     @abstractmethod

@@ -292,7 +292,14 @@ class Database:
         if type(old) not in STRING_TYPES:  # the tables below never list a string
             self.packer.discard(key)
             self.field_deadlines.discard(key)
+            if self.ks.observed:
+                self.invalidate_linked(old)
         self.signal(key)  # for example, a client blocked in XREADGROUP must get an error
+
+    def invalidate_linked(self, value: Value) -> None:
+        """Tell client-side caches about the keys linked with a value that has come or gone."""
+        for key in type_of(value).linked_keys(value):
+            self.notify(key, "unwatched")
 
     # Reports of changes
 

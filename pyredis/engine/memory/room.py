@@ -27,17 +27,18 @@ _RESERVE_SHARE: Final = 3  # The reserve also has a third of the memory that the
 _COVERED_BYTES: Final = 1 << 20  # The reserve covers a smaller write.
 _COPIES: Final = 2  # that a large write needs while it is stored and propagated
 _TRUSTED_MS: Final = 100  # how long a sum of evictable bytes is used again
+_KEYS_PER_TRUSTED_MS: Final = 100  # ... or longer, so that summing takes a tenth of the time
 
 
 class Room:
     """The questions that precede a write. ``is_short`` is true while the reserve is lacking."""
 
-    __slots__ = ("_engine", "_evictable_bytes", "_memory", "_summed_ms", "is_short")
+    __slots__ = ("_engine", "_evictable_bytes", "_memory", "_trusted_until_ms", "is_short")
 
     def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
         self._engine = engine
         self._memory = memory
-        self._evictable_bytes = self._summed_ms = 0
+        self._evictable_bytes = self._trusted_until_ms = 0
         self.is_short = False
 
     def check_reserve(self) -> None:
@@ -64,14 +65,17 @@ class Room:
         """
         config = self._engine.config
         while (needed := self._memory.excess_bytes(config.maxmemory) + growth_bytes) > 0:
-            if self._can_evict(needed):
+            if self.can_evict(needed):
                 return True
             if growth_bytes > config.maxmemory or not (may_pack and self._engine.ks.pack_some(0)):
                 return False
         return True
 
-    def _can_evict(self, needed_bytes: int) -> bool:
-        """Return whether the eligible keys take so many bytes. O(keys that would be evicted)."""
+    def can_evict(self, needed_bytes: int, *, is_full: bool = False) -> bool:
+        """Return whether the eligible keys take so many bytes. O(keys that would be evicted).
+
+        ``is_full`` says that writes are being refused, so that these keys have hardly grown.
+        """
         engine = self._engine
         policy = engine.config.maxmemory_policy
         if policy == "noeviction" or engine.config.import_mode:
@@ -79,17 +83,18 @@ class Room:
         if policy.startswith("allkeys"):
             return needed_bytes <= (self._memory.data_bytes() or 0) + self._memory.index_bytes
         # A growing transaction asks again and again, so the sum goes further than it must.
-        is_recent = engine.monotonic_ms - self._summed_ms < _TRUSTED_MS
-        if not is_recent or needed_bytes > self._evictable_bytes:
-            self._summed_ms = engine.monotonic_ms
-            self._evictable_bytes = self._volatile_bytes(enough_bytes=2 * needed_bytes)
-        return needed_bytes <= self._evictable_bytes
+        is_recent = engine.monotonic_ms < self._trusted_until_ms
+        if not is_recent or (needed_bytes > self._evictable_bytes and not is_full):
+            self._sum_volatile_keys(enough_bytes=2 * needed_bytes)
+        return needed_bytes <= self._evictable_bytes + self._memory.index_bytes
 
-    def _volatile_bytes(self, enough_bytes: int) -> int:
-        total = 0
-        for db in self._engine.ks.dbs:
-            for key in db.expires:
-                total += entry_bytes(db, key)
-                if total >= enough_bytes:
-                    return total
-        return total
+    def _sum_volatile_keys(self, enough_bytes: int) -> None:
+        engine = self._engine
+        total = count = 0
+        for size in (entry_bytes(db, key) for db in engine.ks.dbs for key in db.expires):
+            total += size
+            count += 1
+            if total >= enough_bytes:
+                break
+        self._evictable_bytes = total
+        self._trusted_until_ms = engine.monotonic_ms + _TRUSTED_MS + count // _KEYS_PER_TRUSTED_MS

@@ -51,6 +51,7 @@ _EMPTY: Final[dict[type, Callable[[], Json]]] = {list: list, dict: dict, int: in
 
 
 def _store(ctx: Context, key: bytes, document: Document, event: str) -> None:
+    ctx.require_room_for(key, document)
     ctx.db.put(key, document)
     ctx.db.changed(key, event)
 

@@ -258,6 +258,9 @@ class SeriesType(OpaqueType[Series]):
                 changed += source_key, name
         return changed
 
+    def linked_keys(self, value: Series) -> list[bytes]:
+        return [*value.rules] if value.source is None else [*value.rules, value.source]
+
     def memory_bytes(self, value: Series, samples: int = 0) -> int:
         texts = (*value.labels, *value.labels.values(), *value.rules, value.source or b"")
         entries = _LABEL_BYTES * len(value.labels) + _RULE_BYTES * len(value.rules)

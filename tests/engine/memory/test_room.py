@@ -97,6 +97,71 @@ def test_a_copy_and_a_payload_are_judged_by_their_values() -> None:
     assert client("RESTORE", "k", 0, payload).startswith(b"OOM")
 
 
+SOURCES = {
+    "set": ("SADD", "source", *(f"{at:01000}" for at in range(700))),
+    "zset": ("ZADD", "source", *(word for at in range(700) for word in (1, f"{at:01000}"))),
+    "string": ("SETRANGE", "source", 800_000, "x"),
+}
+DERIVED = [
+    ("set", "SUNIONSTORE k source"),
+    ("set", "SINTERSTORE k source"),
+    ("set", "SDIFFSTORE k source"),
+    ("set", "SORT source ALPHA STORE k"),
+    ("zset", "ZUNIONSTORE k 1 source"),
+    ("zset", "ZRANGESTORE k source 0 -1"),
+    ("zset", "GEOSEARCHSTORE k source FROMLONLAT 0 0 BYRADIUS 30000 km"),
+    ("string", "BITOP NOT k source"),
+    ("string", "COPY source k REPLACE"),
+    ("string", "RESTORE k 0 PAYLOAD REPLACE"),
+]
+
+
+@pytest.mark.parametrize(("kind", "write"), DERIVED)
+def test_a_result_needs_room_beyond_the_value_that_it_replaces(kind: str, write: str) -> None:
+    client = new_client()
+    send(client, [SOURCES[kind], ("SET", "k", "old")])
+    words = [client("DUMP", "source") if word == "PAYLOAD" else word for word in write.split()]
+    client("CONFIG", "SET", "maxmemory", LIMIT)
+    assert str(client(*words)).startswith('b"OOM')
+    assert client("GET", "k") == b"old"
+    client("CONFIG", "SET", "maxmemory", 0)
+    client(*words)
+    client("CONFIG", "SET", "maxmemory", client.node.memory.used_bytes() + 100_000)
+    assert "OOM" not in str(client(*words))
+
+
+def test_a_document_is_judged_by_its_parsed_size() -> None:
+    client = cache("noeviction")
+    assert client("JSON.SET", "k", "$", str([{}] * 20_000)).startswith(b"OOM")
+
+
+@pytest.mark.parametrize(
+    ("policy", "write"),
+    [
+        ("volatile-lru", ("EVAL", "redis.call('SET', 'k', string.rep('x', 1200000))", 0)),
+        ("volatile-lru", ("ZADD", "k", *(word for at in range(8000) for word in (1, f"m{at}")))),
+        ("allkeys-lru", ("WATCH", HUGE)),
+    ],
+    ids=["a script", "small members", "no data"],
+)
+def test_nothing_is_evicted_if_that_cannot_reach_the_limit(policy: str, write: Any) -> None:
+    client = cache(policy)
+    other = client.another()
+    send(client, [write])
+    other.tick(200)
+    assert other("SET", "new", "v").startswith(b"OOM")
+    send(client, [("DEL", "k"), ("UNWATCH",)])
+    assert (other("SET", "new", "v"), other("DBSIZE")) == (b"OK", KEYS + 1)
+
+
+def test_the_garbage_of_a_script_costs_no_keys() -> None:
+    client = cache()
+    assert client("EVAL", "return #string.rep('x', 300000)", 0) == 300_000
+    client.tick(200)
+    client.engine.cron()
+    assert (client("SET", "k", "v"), client("DBSIZE")) == (b"OK", KEYS + 1)
+
+
 def test_keys_without_a_ttl_make_no_room_under_a_volatile_policy() -> None:
     client = new_client(maxmemory=LIMIT, maxmemory_policy="volatile-lru")
     send(client, [("SET", "kept", "x" * 400_000), ("SET", "cached", "x" * 200_000, "EX", 1000)])
