@@ -99,7 +99,7 @@ def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
         shutil.copy(ROOT / name, tmp_path / name, follow_symlinks=False)
     text = (ROOT / "README.md").read_text()
     blocks = [block for _, block in code_blocks(text)]
-    tests, start, client, activate, group, wrapped, test, run_test, failure, lab = blocks
+    start, tests, client, activate, group, wrapped, test, run_test, failure, lab = blocks
     assert f"step {tests.strip()} " in (ROOT / ".ci/run").read_text()
     port = free_port()
     (tmp_path / "client.py").write_text(client.replace("Redis()", f"Redis(port={port})"))
