@@ -90,6 +90,8 @@ class CoordinatedFailover(Extension):
 
     def on_transition(self, now_ms: int, transition: Transition) -> None:
         group, attempt = self.group, self.group.failover
+        if transition is Transition.STARTED:  # ``early-demotion`` comes later, and may add to this
+            attempt.is_handover = attempt.mode is Mode.COORDINATED
         if not attempt.is_handover:
             return
         if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result

@@ -72,7 +72,9 @@ class ThreadFuture:
         return False
 
     def set_result(self, result: Any, error: BaseException | None = None) -> None:
-        self._result, self._error, self._is_done = result, error, True
+        self._result = result
+        self._error = error
+        self._is_done = True
         self._pending.release()
 
     def exception(self) -> BaseException | None:

@@ -64,7 +64,6 @@ def start(group: Group, now_ms: int, mode: Mode) -> None:
     """
     attempt = group.failover
     attempt.mode = mode
-    attempt.is_handover = mode is Mode.COORDINATED
     attempt.started_ms = now_ms
     attempt.old_primary = group.primary
     attempt.epoch = attempt.first_epoch = new_epoch(group)

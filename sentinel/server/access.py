@@ -40,7 +40,7 @@ def check(
     node: SentinelNode, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
 ) -> Reply | None:
     """Return the reply to a request that a stranger may not make, or None. This is a gate."""
-    user = node.acl.users.get(session.user)
+    user = node.acl.users.get(session.user or b"")
     if session.address.loopback or (user is not None and not user.nopass):
         return None
     machine, name = node.service.machine, entry.spec.name

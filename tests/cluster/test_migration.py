@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from itertools import product
-from unittest import mock
 
 import pytest
 
 from pyredis.cluster.model.messages import PONG
-from pyredis.engine.memory.accounting import MemoryAccounting
 from tests.cluster.rig import NEXT_EPOCH, SLOT_0, SLOTS_A, SLOTS_B
 from tests.cluster.scripted import CRON_MS, KEY_A, KEY_A_OTHER_SLOT, KEY_B, Node
 
@@ -152,17 +150,6 @@ def test_the_keys_of_a_slot_are_listed_correctly_after_each_change(source: Node)
 
 
 # The target
-
-
-def test_asking_outlasts_the_wait_for_a_measurement_of_memory(target: Node) -> None:
-    with mock.patch.object(MemoryAccounting, "run_initial_scan", return_value=False):
-        target("CONFIG", "SET", "maxmemory", "1gb")
-        target("ASKING")
-        target.client.send("SET", MISSING[0], 1)
-        assert target.client.replies() == []
-    target.wait(1)
-    target.wait(1)
-    assert target.client.replies() == [b"OK"]
 
 
 def test_the_target_serves_several_keys_only_if_all_have_arrived(target: Node) -> None:

@@ -44,6 +44,7 @@ def test_a_snapshot_continues_whenever_its_socket_has_room_again(diskless: str) 
 
 def test_a_replica_starts_an_fsync_after_each_eight_megabytes() -> None:
     server = SimServer(SimDisk(), appendonly="no")
+    server.node.engine.role = "replica"
     snapshot = IncomingSnapshot(server.node.saver, server.node.loader, -1, same_history=False)
     snapshot.receive(bytes(UNSYNCED_MAX_BYTES - 1))
     assert not server.disk.pending

@@ -156,6 +156,7 @@ def test_info_shows_the_progress_of_the_transfer() -> None:
 
 def test_an_incoming_file_is_synced_after_every_8_megabytes() -> None:
     replica = Group().add("replica")
+    replica.node.engine.role = "replica"
     snapshot = IncomingSnapshot(replica.node.saver, replica.node.loader, -1, same_history=False)
     for _ in range(2):
         snapshot.receive(bytes((8 << 20) - 1))

@@ -39,6 +39,8 @@ MESSAGE = re.compile(r"(.*[._])?(error|reason|message|summary|remark|problem|msg
 EXCEPTION_TEXT = re.compile(r"str\((error|refusal|failure|problem|exception)\)")
 
 FOREIGN_TEXTS = {
+    "pyredis/base/system/shortage.py:system_failure",  # threading
+    "pyredis/caching/arguments.py:_ADDRESS_IN_REPR",  # Python's repr
     "pyredis/caching/backend.py:_is_pool_full",  # redis-py
     "pyredis/course/exercises/clients/library.py:_is_missing_loop",  # asyncio
     "pyredis/modules/json/text.py:_syntax_problem",  # json
@@ -54,7 +56,8 @@ FOREIGN_TEXTS = {
 GRAMMARS = {
     "pyredis/course/document.py:_HEADER",  # lessons
     "pyredis/course/experiments.py:_EVENT_CONDITION",  # lessons
-    "pyredis/course/exercises/grading.py:_STUDENT_LINE",  # answer files
+    "pyredis/course/exercises/typed.py:_STUDENT_LINE",  # answer files
+    "pyredis/course/exercises/typed.py:_TIME",  # answer files
     "pyredis/course/exercises/rules.py:Rule",  # Python
     "pyredis/lab/cluster/safeguards.py:omit_epochs",  # nodes.conf
     "pyredis/lab/cluster/safeguards.py:omit_last_vote",  # nodes.conf
@@ -74,6 +77,7 @@ KEYWORDS = {
     "sentinel leader-epoch",
     "sentinel config-epoch",
     "SCRIPT EXISTS",
+    "SENTINEL CONFIG",
     "RAFT CALL",
     "RAFT ALIVE",
 }

@@ -281,7 +281,7 @@ def test_every_module_is_imported() -> None:
     used.add("pyredis.testing.session.child")  # it is run with "python -c"
     used.update(f"pyredis.testing.{module}" for module in testing._NAMES_BY_MODULE)
     used.add("pyredis.course.exercises.server")  # it is run with "python -m"
-    used.add("pyredis.testbed.probes.__main__")  # and so is this one
+    used.update(("pyredis.testbed.probes.__main__", "pyredis.local.stand_in"))  # and so are these
     libraries = "clients.library", "algorithms.failover.library", "algorithms.raft.library"
     used.update(
         f"pyredis.course.exercises.{each}" for each in libraries

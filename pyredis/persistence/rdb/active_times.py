@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from pyredis.data.structures.streams import Consumer, Stream
+    from pyredis.data.structures.stream_groups import Consumer
+    from pyredis.data.structures.streams import Stream
 
 FIELD: Final = b"stream-active-times"
 SINCE_VERSION: Final = 11
