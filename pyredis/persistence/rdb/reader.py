@@ -422,17 +422,9 @@ class Reader:
         if not module_id:
             value = self._dialect.decode(code, source, self._limits)
         self._latest = self._name, value
-        key = Key(
-            self._name,
-            value,
-            prefixes.expiry_ms,
-            prefixes.idle_s,
-            prefixes.frequency,
-            offset=self.offset + start,
-            kind=code,
-            size_bytes=source.pos - start,
-            module_id=module_id,
-        )
+        expiry_ms, idle_s, frequency, _ = prefixes
+        offset, size = self.offset + start, source.pos - start
+        key = Key(self._name, value, expiry_ms, idle_s, frequency, offset, code, size, module_id)
         self._events.append(key)
 
     def _add(self, name: bytes, value: Value | None, prefixes: _KeyPrefixes, offset: int) -> None:

@@ -29,8 +29,8 @@ class AofSurvey:
         self._table = table
         self._reader = AofReader(start)
         self._until_s = until_s
-        self._names: set[tuple[int, bytes]] = set()
-        self._db = 0
+        self._names: set[bytes] = set()  # Tuples would keep the garbage collector busy.
+        self._prefix = b"0:"  # of the names in the selected database
         self._line = 1
         self.size = start  # of the file, as far as it has been fed
         self.stop_offset: int | None = None  # of the first timestamp after ``until_s``
@@ -141,9 +141,10 @@ class AofSurvey:
         entry = self._table.find(argv)
         self.commands[entry.spec.name if entry else name.decode("latin-1")] += 1
         if name == b"select" and len(argv) == 2 and argv[1].isdigit():
-            self._db = int(argv[1])
-        elif entry is not None and not self.more_keys:
+            self._prefix = b"%d:" % int(argv[1])
+        elif entry is not None and len(self._names) < _NAMES_MAX:
             if entry.key_position is FIRST and len(argv) > 1 and has_keys(entry.spec):
-                self._names.add((self._db, argv[1]))
+                self._names.add(self._prefix + argv[1])
             else:
-                self._names.update((self._db, argv[key.at]) for key in find_keys(entry.spec, argv))
+                keys = find_keys(entry.spec, argv)
+                self._names.update(self._prefix + argv[key.at] for key in keys)
