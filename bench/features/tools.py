@@ -130,14 +130,3 @@ def _with_children_s(server: Server) -> float:
     """Return the CPU seconds of a server, and of the children that it has reaped."""
     fields = Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()
     return server.cpu_s() + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
-
-
-def _up(kind: str, run: Run, size: int) -> Cost:
-    command = [*PYREDIS, "up", kind]
-    return run.programs(
-        [*command, "--", "true"], [*command, "--server", "redis-server", "--", "true"]
-    )
-
-
-for _kind in ("sentinel", "cluster"):
-    row(f"up {_kind}", peer="the same with redis-server")(partial(_up, _kind))
