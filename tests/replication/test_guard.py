@@ -229,6 +229,15 @@ def test_no_lost_state_is_served(loss: str) -> None:
     assert primary("GET", "k") == b"1"
 
 
+def test_a_new_replica_does_not_end_the_wait_for_a_known_one() -> None:
+    group, primary, (known,) = group_of(1)
+    fill(primary)
+    known.kill()
+    crash(primary)
+    group.add("new").follow(primary)
+    assert is_loading(primary("SET", "k", 2))
+
+
 def test_a_replica_that_is_gone_costs_one_wait_and_no_further_check() -> None:
     group, primary, (replica,) = group_of(1)
     gates = primary.client.session.gates
@@ -471,7 +480,7 @@ def test_the_record_exists_only_with_replication_and_the_guard() -> None:
     assert not primary.disk.exists(RECORD)
 
 
-@pytest.mark.parametrize("text", [b"", b"[1]", b'{"replicas": "2"}', b'{"other": 1}', b"\xff"])
+@pytest.mark.parametrize("text", [b"", b"[1]", b'{"replicas": 2}', b'{"other": 1}', b"\xff"])
 def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes) -> None:
     group, primary, _ = group_of(1)
     digest = fill(primary)

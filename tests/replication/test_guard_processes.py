@@ -132,7 +132,7 @@ def test_why_and_doctor_name_the_wait(capsys: pytest.CaptureFixture[str]) -> Non
         replica.kill()
         for tool in ("why", "doctor"):
             (primary.folder / f"replication-{primary.port}.json").write_text(
-                '{"replicas": 1, "replid": "a"}'
+                '{"replicas": "r:1", "replid": "a"}'
             )
             restart(primary, "empty")
             main([tool, f"{HOST}:{primary.port}"])

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 # A replica that is refused asks again every second.
 HOLD_MS: Final = 5000
-OTHERS_MS: Final = 1500  # after a first offer, for replicas that the record does not count
+OTHERS_MS: Final = 1500  # after a first offer, for replicas that the record does not name
 OFFER_MS: Final = 3000  # a replica that has not asked again for so long is gone
 DOUBT_MS: Final = 10_000
 RETRIES_MS: Final = 30_000
@@ -82,8 +82,7 @@ class StartupGuard:
         self._config = engine.config
         self._aof = aof
         self._file = RecordFile(replication.saver)
-        self._replicas = 0  # the most that were attached lately
-        self._counted_ms = 0  # when there were so many
+        self._seen_ms: dict[str, int] = {}  # by replica: when it was last attached
         self._has_warned = False  # that persistence is off
 
         # The start
@@ -117,7 +116,6 @@ class StartupGuard:
         self._loaded = history.replid2, history.second_offset - 1
         self._is_open = engine.role == "master" and self._may_lack_data()
         if self._is_active() and self._before.replicas:
-            self._replicas = self._before.replicas
             self._hold(HOLD_MS)
             engine.log("warning", f"After this restart, startup-guard {EXPLANATIONS['waiting']}.")
         self._update_record()
@@ -175,7 +173,8 @@ class StartupGuard:
         return self._is_active() and (is_copying or bool(self._offers) or self._awaits_replicas())
 
     def _awaits_replicas(self) -> bool:
-        has_all = 0 < self._before.replicas <= len(self._heard)
+        known = self._before.replicas.split()
+        has_all = bool(known) and self._heard.issuperset(known)
         return self._engine.monotonic_ms < self._waits_until_ms and not has_all
 
     def _hold(self, duration_ms: int) -> None:
@@ -313,7 +312,7 @@ class StartupGuard:
         for session in list(engine.sessions.values()):
             if not session.trusted and (has_writes or session.blocked is not None):
                 engine.kill(session)
-        self._replicas, self._counted_ms = len(self._heard), engine.monotonic_ms
+        self._seen_ms = dict.fromkeys(self._heard, engine.monotonic_ms)
         self.close()
         self._update_record()
 
@@ -365,7 +364,7 @@ class StartupGuard:
 
     def on_stream_opened(self) -> None:
         """Record where this replica's data has come from."""
-        self._replicas = 0
+        self._seen_ms.clear()
         if self._config.startup_guard:
             self._file.save(Record(primary=self._primary_name()))
 
@@ -379,14 +378,14 @@ class StartupGuard:
                 self.on_stream_opened()
         elif self._is_open and self._before.replid and not self._synced and not primary.replicas:
             # The next start must know of the loss too, but need not wait for the same replicas.
-            replicas = self._before.replicas if self._is_holding() else 0
+            replicas = self._before.replicas if self._is_holding() else ""
             record = self._before._replace(replicas=replicas, exit_offset=NO_OFFSET, exit_stamp=0)
             self._file.save(record)
         elif primary.backlog is None:
             self._file.save(Record())
         else:
-            count = len({each.name for each in primary.replicas.values() if each.port})
-            if count >= self._replicas or now_ms > self._counted_ms + YOUNG_MS:
-                self._replicas, self._counted_ms = count, now_ms
+            seen = {each.name: now_ms for each in primary.replicas.values() if each.port}
+            lately = {name: ms for name, ms in self._seen_ms.items() if now_ms - ms <= YOUNG_MS}
+            self._seen_ms = lately | seen
             fork = history.replid2, history.second_offset - 1
-            self._file.save(Record("", self._replicas, history.replid, *fork))
+            self._file.save(Record("", " ".join(sorted(self._seen_ms)), history.replid, *fork))

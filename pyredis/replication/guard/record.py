@@ -15,7 +15,7 @@ from pyredis.replication.history import NO_OFFSET
 if TYPE_CHECKING:
     from pyredis.persistence.saver import Saver
 
-_MAX_BYTES: Final = 4096
+_MAX_BYTES: Final = 1 << 20
 
 
 class Record(NamedTuple):
@@ -25,7 +25,7 @@ class Record(NamedTuple):
     primary: str = ""  # the address from which its data has come
 
     # Of a primary
-    replicas: int = 0  # how many it has had lately
+    replicas: str = ""  # the addresses of those that it has had lately, with spaces between
     replid: str = ""  # of its stream
     replid2: str = ""  # of the stream from which that has forked
     fork_offset: int = 0  # the last byte that the two streams share
