@@ -432,16 +432,19 @@ class Union:
         self._even = _higher(self._even, packed & _EVEN_BITS)
         self._odd = _higher(self._odd, packed >> 6 & _EVEN_BITS)
 
-    def registers(self) -> bytes:
-        """Return the registers, a byte each."""
-        if not self.any_dense:
-            return _spread(self._sparse)
+    def _packed(self) -> int:
+        """Return the registers as a dense value has them."""
         if self._sparse:
             dense = empty()
             _store_dense(dense, _spread(self._sparse))
             self.add(dense)
-        packed = self._even | self._odd << 6
-        return _unpacked(packed.to_bytes(_DENSE_BYTES - HEADER_BYTES, "big"))
+        return self._even | self._odd << 6
+
+    def registers(self) -> bytes:
+        """Return the registers, a byte each."""
+        if not self.any_dense:
+            return _spread(self._sparse)
+        return _unpacked(self._packed().to_bytes(_DENSE_BYTES - HEADER_BYTES, "big"))
 
     def estimate(self) -> int:
         """Return the estimated cardinality of the union."""
@@ -456,11 +459,14 @@ class Union:
             raised = sorted(self._sparse.items() - self._base.items())
             if _raise_sparse(base, raised, sparse_max_bytes):
                 return
-        _store_dense(base, self.registers())
+        base[_ENCODING_AT] = _DENSE
+        base[HEADER_BYTES:] = self._packed().to_bytes(_DENSE_BYTES - HEADER_BYTES, "little")
 
 
 def _higher(x: int, y: int) -> int:
     """Return the pairwise maximum of two register vectors, packed at 12 bits per register."""
+    if not x:
+        return y
     # With the bit above each register set in x, subtracting y borrows from that bit only, and it
     # stays set where x >= y. Subtracting it shifted right by 6 yields a mask of the register.
     keep = (x | _BITS_ABOVE) - y & _BITS_ABOVE
