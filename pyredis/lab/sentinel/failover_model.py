@@ -58,16 +58,6 @@ class _Selection(NamedTuple):
     is_handover: bool  # the leader meant to let that primary hand over
 
     @property
-    def has_handed_over(self) -> bool:
-        """Whether the leader began a handover, and has not forced the failover after all."""
-        return self.is_handover and not any(
-            isinstance(event, FailoverStateChanged)
-            and (event.group, event.transition) == (self.group, Transition.HANDOVER_FAILED)
-            for time_us, event in self.leader.decisions
-            if time_us >= self.time_us
-        )
-
-    @property
     def ignores_data(self) -> bool:
         """Whether the leader chooses as Redis does, by priority and offset alone."""
         return "best-copy" not in self.leader.sentinel.settings.ha_extensions
@@ -196,13 +186,24 @@ class SentinelFailoverModel(FailoverModel):
         return ElectionRecord(
             {each.name: time_us for each, time_us in candidates.items()},
             request,
-            is_handover=is_handover or selection.has_handed_over,
+            is_handover=is_handover or self._has_handed_over(selection),
             replaced=selection.old,
             suspect=Suspect(selection.old, self._suspected_us(selection)),
             outranked=frozenset(
                 each.name for each in candidates if each.engine.config.replica_priority > priority
             ),
             ignores_data=selection.ignores_data,
+        )
+
+    def _has_handed_over(self, selection: _Selection) -> bool:
+        """Return whether the leader began a handover, and no Sentinel has forced the switch."""
+        since_us = selection.time_us - US_PER_S  # A rival's SLAVEOF may still be under way.
+        return selection.is_handover and not any(
+            isinstance(event, FailoverStateChanged)
+            and (event.group, event.transition) == (selection.group, Transition.HANDOVER_FAILED)
+            for sentinel in self._sentinels()
+            for time_us, event in sentinel.decisions
+            if time_us >= since_us
         )
 
     def _candidates(self, node: SimDataNode, selection: _Selection) -> dict[SimDataNode, int]:
