@@ -41,6 +41,7 @@ class Budget:
         self.start_ns = 0  # when the current batch began
         self.unread_since_ms: int | None = None  # set by the shell while clients await their turn
         self.sync_ns = 0  # how long the last batch that left clients unread has waited for the disk
+        self.stream_end_ns = NO_DEADLINE_NS  # when the slice of the running trusted session ends
         self._is_work_behind = False  # some work has taken a share since the last slice
 
     def take_slice_ns(self) -> int:

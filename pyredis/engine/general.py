@@ -316,14 +316,14 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
 
     Stops when no complete request is left, when the session blocks or closes, or when its time
     slice is used up and the other clients have their turn. The slice lasts for at least
-    ``requests_min`` requests. That of a trusted session ends at its ``deadline_ns``.
+    ``requests_min`` requests. That of a trusted session ends at ``Budget.stream_end_ns``.
     """
     reader = session.reader
     bulk_max_bytes = engine.config.proto_max_bulk_len
     slice_end_ns = engine.clock_ns() + TIME_SLICE_NS
     slice_end_count = session.requests + requests_min
     if session.trusted:
-        slice_end_ns, slice_end_count = session.deadline_ns, 0
+        slice_end_ns, slice_end_count = engine.budget.stream_end_ns, 0
         bulk_max_bytes = sys.maxsize  # the primary or the AOF has already accepted these requests
     elif session.replica is not None:
         session.replica.acked_ms = engine.monotonic_ms  # any input shows that the replica is alive

@@ -87,7 +87,7 @@ def serve(  # noqa: C901
     parsed = len(requests)
     if parsed != 1:
         is_pipeline = True
-        end_ns = session.deadline_ns if session.trusted else clock_ns() + TIME_SLICE_NS
+        end_ns = engine.budget.stream_end_ns if session.trusted else clock_ns() + TIME_SLICE_NS
         if not (requests or plain_only):
             requests, rest = _parse_one_word(session, rest)
             parsed = len(requests)

@@ -122,7 +122,7 @@ class IncomingStream:
         engine = self._engine
         engine.own_writes.begin_stream()
         engine.ks.ignore_expiry = True  # Only the primary decides when a key has expired.
-        session.deadline_ns = deadline_ns
+        engine.budget.stream_end_ns = deadline_ns
         try:
             if session.is_preempted:
                 session.is_preempted = False
@@ -136,6 +136,7 @@ class IncomingStream:
                 if self._postponed and engine.clock_ns() > deadline_ns:
                     break
         finally:
+            engine.budget.stream_end_ns = NO_DEADLINE_NS
             engine.ks.ignore_expiry = False
             engine.own_writes.end_stream()
         self._discard_replies(session)

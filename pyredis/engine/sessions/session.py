@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Pro
 from pyredis.base.interfaces.machine import Address, ShellConnection
 from pyredis.base.sizes import instance_size
 from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
-from pyredis.engine.budget import NO_DEADLINE_NS
 from pyredis.protocol.requests import RequestReader
 
 if TYPE_CHECKING:
@@ -129,7 +128,6 @@ class Session:
         "connection",
         "created_ms",
         "db",
-        "deadline_ns",
         "dirty_exec",
         "follows_redirects",
         "from_primary",
@@ -204,7 +202,6 @@ class Session:
         self.db = db
         self.reader = RequestReader()
         self.has_input = False  # the reader holds bytes of an unfinished request
-        self.deadline_ns = NO_DEADLINE_NS  # if it is trusted: when its time slice ends
         self.is_preempted = False  # its time slice is used up, so its input has to wait
         self.out: list[bytes] = []
         self.queued = False  # already among the engine's sessions with output
