@@ -3,7 +3,7 @@
 The interpreter reports each call into the server's code through ``sys.setprofile``, and an
 exception raised in that hook propagates as if the called function had raised it. No list of
 functions is maintained: a first run records all functions that a workload calls, and then each of
-them is made to fail once.
+them is made to fail once. Only a failure to write the AOF stops the server, without replies.
 """
 
 from __future__ import annotations
@@ -79,10 +79,15 @@ class World:
         self.server = SimServer(SimDisk(), table=table, **settings)
         self.engine = self.server.engine
         self.crons = 0
+        self.exited_unwritten = False
+        self.engine.jobs.on_exit.append(self.note_exit)
         self.engine.cron_jobs.append(self.count)
 
     def count(self) -> None:
         self.crons += 1
+
+    def note_exit(self) -> None:
+        self.exited_unwritten = self.server.node.aof.feed.buffered_bytes > 0
 
     def turn(self, *requests: tuple[EngineClient, bytes], cron_ms: int = 0) -> None:
         """Run one event loop iteration; an exception ends only the callback that raised it."""
@@ -139,6 +144,8 @@ class World:
         """Return the problems found: more than one client lacks replies, or state is left over."""
         engine = self.engine
         got = {name: client.take() for name, client in each.items()}
+        if self.exited_unwritten:  # No reply may confirm a write that the AOF does not have.
+            return [f"{name} got {got[name]!r}" for name in ("writer", "pusher") if got[name]]
         hurt = [
             name
             for name, client in each.items()

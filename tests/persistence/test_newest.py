@@ -100,8 +100,16 @@ def test_without_the_guard_only_appendonly_decides():
     assert again(server, appendonly="no", startup_guard="no")("DBSIZE") == 0
 
 
+def test_the_first_files_of_an_aof_need_no_manifest():
+    server = start(SimDisk(), "yes")
+    server("SET", "a", 1)
+    server.disk.remove(f"{FOLDER}appendonly.aof.manifest")
+    assert again(server)("GET", "a") == b"1"
+
+
 def test_an_aof_that_has_lost_its_manifest_is_not_overwritten():
     server = start(SimDisk(), "yes")
+    rewrite(server)
     server("SET", "a", 1)
     server.disk.remove(f"{FOLDER}appendonly.aof.manifest")
     files = server.disk.files()

@@ -126,19 +126,34 @@ class AofFiles:
         return {path: disk.size(path) if disk.exists(path) else 0 for path in paths}
 
     def check_unlisted(self) -> None:
-        """Raise AofError if commands have lost their manifest. A new AOF would overwrite them."""
+        """Look after commands that have no manifest, since a new AOF would overwrite them.
+
+        A crash just before the first manifest leaves the first base and incremental file, which get
+        one now. For other files the order is unknown: raises AofError. Also raises OSError.
+        """
         folder = self.folder
         assert folder is not None
         if not self.manifest.empty:
             return
-        # The first base may be left from a crash before the first manifest, and is only a copy.
-        pattern = re.escape(self.filename) + r"\.(\d+\.incr\.aof|(?!1\.)\d+\.base\.(rdb|aof))"
-        for name in folder.names():
-            if re.fullmatch(pattern, name) and folder.size(name):
-                raise AofError(
-                    f"{folder.folder} has {name}, but no {self.filename}{manifest.SUFFIX}. Put "
-                    "the manifest back, or move that folder away to start without its data."
-                )
+        self.make(folder)
+        pattern = re.escape(self.filename) + r"\.\d+\.(incr\.aof|base\.(rdb|aof))"
+        found = {name for name in folder.names() if re.fullmatch(pattern, name)}
+        unlisted = {name for name in found if folder.size(name)}
+        for suffix in ("rdb", "aof"):
+            first = Manifest().with_base(self.filename, suffix).with_increment(self.filename)
+            base, increment = (part.name for part in first.parts)
+            if found == {base, increment} and increment in unlisted:
+                try:
+                    self.store(first)
+                except ManifestError as error:
+                    raise AofError(str(error)) from error
+                return
+            unlisted.discard(base)  # Without commands, it is only a copy of other data.
+        if unlisted:
+            raise AofError(
+                f"{folder.folder} has {min(unlisted)}, but no {self.filename}{manifest.SUFFIX}. "
+                "Put the manifest back, or move that folder away to start without its data."
+            )
 
     def rename(self, temporary: str, name: str, kind: str) -> None:
         """Give a temporary file its final name. ``kind`` is "base" or "incr". Raises AofError."""

@@ -27,7 +27,7 @@ from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.persistence import newest
 from pyredis.persistence.aof.base import write_base
 from pyredis.persistence.aof.errors import DiskErrors
-from pyredis.persistence.aof.feed import AofFeed
+from pyredis.persistence.aof.feed import ALWAYS, AofFeed
 from pyredis.persistence.aof.files import AofFiles
 from pyredis.persistence.aof.loading import AofError, AofLoading
 from pyredis.persistence.aof.manifest import Manifest, ManifestError
@@ -398,11 +398,12 @@ class AofManager:
                 self.engine.unblocker.retry_after_fsync()
 
     def flush(self) -> None:
-        """Flush the AOF buffer. An exception stops the server, since replies would be sent next."""
+        """Flush the AOF buffer. An exception stops the server if its replies could be untrue."""
         try:
             self.feed.flush()
         except Exception:
-            self.errors.exit_without_replies()
+            if self.feed.buffered_bytes or self.engine.config.appendfsync == ALWAYS:
+                self.errors.exit_without_replies()
             raise
 
     def prepare_exit(self, *, force: bool) -> None:

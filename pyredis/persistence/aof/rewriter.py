@@ -222,6 +222,7 @@ class AofRewriter:
         files = self._files
         changed = files.with_base(files.manifest)
         assert changed.base is not None
+        assert self._folder is not None
         base = changed.base.name
         files.rename(temporary, base, "base")
         fresh = [base]
@@ -230,6 +231,7 @@ class AofRewriter:
                 changed = changed.with_increment(files.filename)
                 name = changed.increments[-1].name
                 manager.feed.flush_and_sync()
+                self._folder.sync_directory()  # Commands without their base would prevent a start.
                 files.rename(files.temporary_incr_name, name, "incr")
                 fresh.append(name)
             files.store(changed.rewritten(keep=0 if manager.feed.file is None else 1))

@@ -22,12 +22,11 @@ from pyredis.data.codec.codes import MODULE
 from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.encoding import Source, Truncated, Unsupported, small_string_at, unknown
 from pyredis.data.codec.module_data import skip_fields
+from pyredis.data.datatypes import active_times
 from pyredis.data.datatypes.packed import KINDS, LOAD_ERRORS, Listpack, pack
 from pyredis.data.datatypes.registry import find_module_type
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.streams import Stream
-from pyredis.persistence.rdb import active_times
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
 from pyredis.persistence.rdb.format import (
     AUX,
@@ -477,8 +476,7 @@ class Reader:
             self._member = aux.value
         elif aux.name == active_times.FIELD:
             self._name, value = next(reversed(self._run.items())) if self._run else self._latest
-            if isinstance(value, Stream):
-                active_times.apply(value, aux.value)
+            active_times.apply(value, aux.value)
         elif aux.name == _MEMBER_EXPIRY:
             self._name, value = next(reversed(self._run.items())) if self._run else self._latest
             if isinstance(value, Hash) and self._member in value.fields:

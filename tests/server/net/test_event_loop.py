@@ -310,6 +310,7 @@ def test_clients_are_answered_while_the_data_is_loaded(
     rig = start(key_load_delay=400, loading_process_events_interval_bytes=1024)
     rig.node.saver.connect(disk)
     rig.node.loader.connect(disk)
+    rig.node.aof.connect(disk)
     client, ready = rig.connect(), []
     load_data(rig.loop, rig.server, rig.node, rig.note, lambda: ready.append(True))
     assert rig.node.engine.loading  # before the loop can serve anybody

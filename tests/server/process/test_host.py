@@ -167,7 +167,7 @@ def test_maxclients_leaves_32_descriptors_below_the_limit(
     process.raise_open_files_limit(config, log)
     assert (limit, config.maxclients, log.called) == ([raised, hard], clients, clients < 100)
     process.check_maxclients(config)
-    config.maxclients = 1000
+    config.maxclients = 10000
     with pytest.raises(ConfigError, match=f"try with {max(1, hard - 32)}$"):
         process.check_maxclients(config)
 

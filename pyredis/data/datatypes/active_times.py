@@ -8,25 +8,30 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.data.structures.streams import Stream
+
 if TYPE_CHECKING:
     from pyredis.data.structures.stream_groups import Consumer
-    from pyredis.data.structures.streams import Stream
 
 FIELD: Final = b"stream-active-times"
 SINCE_VERSION: Final = 11
 
 
-def encode(stream: Stream) -> bytes:
-    """Return the value of the field, or b"" if the times last seen say the same."""
-    consumers = _consumers(stream)
+def encode(value: object) -> bytes:
+    """Return the field for a value; b"" if it is no stream, or the times last seen say the same."""
+    if type(value) is not Stream:
+        return b""
+    consumers = _consumers(value)
     if all(each.active_ms == each.seen_ms for each in consumers):
         return b""
     return b" ".join(b"%d" % each.active_ms for each in consumers)
 
 
-def apply(stream: Stream, value: bytes) -> None:
-    """Give the consumers the times of a field. Raises ValueError if that is corrupt."""
-    for consumer, word in zip(_consumers(stream), value.split(), strict=True):
+def apply(value: object, field: bytes) -> None:
+    """Give a stream's consumers the times of a field. Raises ValueError if that is corrupt."""
+    if type(value) is not Stream:
+        return
+    for consumer, word in zip(_consumers(value), field.split(), strict=True):
         consumer.active_ms = int(word)
         if not -(1 << 63) <= consumer.active_ms < 1 << 63:
             raise ValueError("the active time of a consumer is out of range")
