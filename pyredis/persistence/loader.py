@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.aof.loading import AofError, AofLoading
 from pyredis.persistence.loading import LoadError, Loading, log_summary
-from pyredis.persistence.newest import Age, snapshot_age
+from pyredis.persistence.newest import Age, is_left_behind, snapshot_age
 from pyredis.persistence.store import free_name
 
 if TYPE_CHECKING:
@@ -127,11 +127,8 @@ class DataLoader:
         age = snapshot_age(disk, config.dbfilename, sizes)
         if not config.appendonly:
             if age in (Age.OLDER, Age.OLDER_IN_LATER_FILE):
-                name = next(iter(sizes)).partition("/")[0]
-                raise AofError(
-                    f"With appendonly no, the newest data in {disk.folder} would be ignored: that "
-                    f"of {name}. Start with appendonly yes, or move {name} away to do without it."
-                )
+                self._take_aof_once(disk, list(sizes))
+                return True
             aof.supersede()
             return False
         if age is Age.NEWER:
@@ -140,6 +137,26 @@ class DataLoader:
         if age in (Age.UNCLEAR, Age.OLDER_IN_LATER_FILE):
             self._set_snapshot_aside(disk)
         return True
+
+    def _take_aof_once(self, disk: Disk, paths: list[str]) -> None:
+        """Prepare to load an AOF that is newer than the snapshot, although ``appendonly`` is no.
+
+        A crash after CONFIG SET appendonly yes leaves such files. Raises AofError if the snapshot
+        may be meant, and OSError.
+        """
+        snapshot, name = self.engine.config.dbfilename, paths[0].partition("/")[0]
+        if not is_left_behind(disk, snapshot, paths):
+            raise AofError(
+                f"With appendonly no, the newest data in {disk.folder} would be ignored: that "
+                f"of {name}. Start with appendonly yes, or move {name} away to load {snapshot}."
+            )
+        if refusal := self._aof.saver.claims.take_aof():  # Loading can cut off a damaged end.
+            raise AofError(refusal)
+        self.engine.log(
+            "warning",
+            f"Loading {name}, which has the newest data. With appendonly no, it gets no further "
+            "writes.",
+        )
 
     def _set_snapshot_aside(self, disk: Disk) -> None:
         """Rename a snapshot that may have other data than the AOF, before a save replaces it."""
@@ -182,6 +199,8 @@ class DataLoader:
                 self._aof.loaded(loading)
             if self.engine.config.appendonly:
                 self._aof.open(anew=isinstance(loading, Loading))
+            elif isinstance(loading, AofLoading):
+                self._aof.supersede()
         return pause_s
 
     # For every load

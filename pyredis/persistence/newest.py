@@ -24,7 +24,7 @@ from pyredis.persistence.rdb.format import Aux, RdbError
 from pyredis.persistence.rdb.reader import Reader
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from pyredis.base.interfaces.system import Disk
 
@@ -67,6 +67,23 @@ def snapshot_age(disk: Disk, name: str, sizes: Mapping[str, int]) -> Age:
     if found or not taken.isdigit() or int(taken) + 1 <= aof_s:
         return Age.OLDER_IN_LATER_FILE
     return Age.NEWER if int(taken) > aof_s else Age.UNCLEAR
+
+
+def is_left_behind(disk: Disk, name: str, paths: Sequence[str]) -> bool:
+    """Return whether an ``OLDER`` snapshot is missing, or has lain there while the AOF went on.
+
+    Otherwise somebody may have put it there to be loaded, or a copy has mixed up the files' times.
+    ``paths`` are the files of the AOF, its base first. Raises OSError.
+    """
+    if not disk.exists(name):
+        return True
+    if disk.placed_s(name) > max(map(disk.modified_s, paths)):
+        return False
+    aux = _read_aux(disk, name)
+    if MARK_FIELD.encode() in aux:
+        return True
+    taken, begun = aux.get(b"ctime", b""), _read_aux(disk, paths[0]).get(b"ctime", b"")
+    return taken.isdigit() and begun.isdigit() and int(taken) <= int(begun)
 
 
 def _read_aux(disk: Disk, name: str) -> dict[bytes, bytes]:

@@ -106,7 +106,7 @@ class Saver:
         self.failures = 0  # since the last success
         self.last_duration_s = -1
         self.last_cow_bytes = 0
-        self._covered = 0  # the value of ks.dirty that the last successful save covers
+        self.covered = 0  # the value of ks.dirty that the last successful save covers
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
         self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
@@ -130,11 +130,11 @@ class Saver:
     @property
     def changes(self) -> int:
         """The number of changes since the last successful save."""
-        return self.engine.ks.dirty - self._covered
+        return self.engine.ks.dirty - self.covered
 
     def reset_changes(self) -> None:
         """Reset the count of unsaved changes, after the data has been reloaded from the AOF."""
-        self._covered = self.engine.ks.dirty
+        self.covered = self.engine.ks.dirty
 
     @property
     def now_s(self) -> int:
@@ -479,7 +479,7 @@ class Saver:
 
     def _saved(self, dirty: int) -> None:
         """Record a successful save that covers the changes up to the counter value ``dirty``."""
-        self._covered = max(self._covered, dirty)
+        self.covered = max(self.covered, dirty)
         self.last_save_s = self.now_s
         self._saved_ms = self.engine.monotonic_ms
         self._set_status(ok=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
 import random
 import time
@@ -52,15 +51,61 @@ def test_no_history_of_switches_saves_and_crashes_goes_back(seed):
         else:
             disk.kill()
             is_on = rng.random() < 0.5
-            server = None
-            with contextlib.nullcontext() if is_on else contextlib.suppress(LoadError):
-                server = start(disk, "yes" if is_on else "no")
-            if server is None:
-                server, is_on = start(disk, "yes"), True
+            server = start(disk, "yes" if is_on else "no")
             value = int(server("GET", "n") or 0)
             assert value == stored
         if is_on or step in ("save", "bgsave", "rewrite"):
             stored = value
+
+
+@pytest.mark.sample(40)
+@pytest.mark.parametrize("seed", range(300))
+def test_no_history_goes_back_while_children_run(seed):
+    """Children end at any time, or never. A start has at least what any complete file had."""
+    rng = random.Random(seed)
+    disk = SimDisk()
+    server = start(disk, rng.choice(["yes", "no"]))
+    value = stored = 0
+    for _ in range(40):
+        value = server("INCR", "n")
+        if server.node.aof.on:
+            stored = value
+        step = rng.choice(["SAVE", "BGSAVE", "BGREWRITEAOF", "yes", "no", "end", "end", "restart"])
+        if step in ("yes", "no"):
+            server("CONFIG", "SET", "appendonly", step)
+        elif step == "end":
+            if server.node.child.purpose:
+                server.children.finish()
+            server.tick()
+        elif step == "restart":
+            disk.kill()
+            server = start(disk, rng.choice(["yes", "no"]))
+            assert stored <= int(server("GET", "n") or 0) <= value
+        elif server(step) == b"OK":
+            stored = value
+
+
+@pytest.mark.parametrize("fate", ["untouched", "moved back", "copied back", "copied, unmarked"])
+def test_with_appendonly_no_a_newer_aof_is_loaded_unless_the_snapshot_may_be_meant(tmp_path, fate):
+    disk, clock, dump = Directory(str(tmp_path)), ManualClock(), tmp_path / "dump.rdb"
+    server = start(disk, "no", clock, guard="no" if "unmarked" in fate else "yes")
+    server.feed(("SET", "a", "rdb"), ("SAVE",), ("CONFIG", "SET", "appendonly", "yes"))
+    server.children.finish()
+    server.tick()
+    server.feed(("SET", "a", "aof"), ("CONFIG", "SET", "appendonly", "no"))
+    if "unmarked" in fate:  # A copy of the folder has given the stale AOF the later time.
+        clock.advance(60_000)
+        server.feed(("SET", "a", "later"), ("SAVE",))
+    aof_s = time.time() + (-10 if "back" in fate else 10)
+    for path in (tmp_path / FOLDER).iterdir():
+        os.utime(path, (aof_s, aof_s))
+    if fate == "moved back":
+        os.utime(dump, (aof_s - 10,) * 2)
+    if fate == "untouched":
+        assert start(disk, "no")("GET", "a") == b"aof"
+    else:
+        with pytest.raises(LoadError, match="Start with appendonly yes, or move appendonlydir"):
+            start(disk, "no")
 
 
 @pytest.mark.parametrize("is_switched_off", [False, True])

@@ -129,6 +129,37 @@ def test_a_snapshot_that_is_loaded_in_place_of_a_lost_aof_may_be_old() -> None:
     recover(group, digest)
 
 
+@pytest.mark.parametrize("is_on_again", [False, True])
+def test_an_aof_that_had_stopped_is_not_trusted(is_on_again: bool) -> None:
+    group = Group()
+    primary, _ = group.pair(appendonly="yes")
+    primary("SET", "old", 1)
+    primary("CONFIG", "SET", "appendonly", "no")
+    if is_on_again:
+        primary.children.auto = False
+        primary("CONFIG", "SET", "appendonly", "yes")
+    digest = fill(primary)
+    crash(primary)
+    recover(group, digest)
+
+
+def test_a_promoted_replica_does_not_trust_its_aof_from_before_the_full_sync() -> None:
+    group, primary, (other,) = group_of(1)
+    promoted = group.add("promoted", appendonly="yes", repl_diskless_load="swapdb")
+    promoted("SET", "old", 1)
+    promoted.children.auto = False
+    digest = fill(primary)
+    promoted("REPLICAOF", primary.host, primary.port)
+    group.wait_for_links()
+    primary.kill()
+    promoted("REPLICAOF", "NO", "ONE")
+    other("REPLICAOF", promoted.host, promoted.port)
+    group.wait_for_links()
+    assert promoted.node.aof.waiting
+    crash(promoted)
+    recover(group, digest)
+
+
 def test_the_primary_needs_no_login_and_no_route_to_the_replica() -> None:
     group = Group()
     primary = group.add("primary", requirepass="one")

@@ -182,6 +182,10 @@ class Disk(Protocol):
         """Return the Unix time at which a file was last written, or 0 if no times are kept."""
         ...
 
+    def placed_s(self, name: str) -> float:
+        """Like ``modified_s``, but moving the file counts too, as does a copy with its old time."""
+        ...
+
     def copy_access(self, model: str, name: str) -> None:
         """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
         ...

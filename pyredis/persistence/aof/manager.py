@@ -142,6 +142,17 @@ class AofManager:
         with contextlib.suppress(OSError):  # Snapshots then count as older.
             self._superseded = self.files.sizes()
 
+    @property
+    def stopped_at(self) -> str:
+        """Where the AOF on disk ends, if it gets no writes; otherwise ""."""
+        return "" if self.on or not self._superseded else _end(self._superseded)
+
+    def ends_at(self, end: str) -> bool:
+        """Return whether the AOF is still as it was when ``stopped_at`` had the value ``end``."""
+        with contextlib.suppress(OSError):
+            return _end(self.files.sizes()) == end
+        return False
+
     def take_files(self) -> None:
         """Claim the AOF for a rewrite. Keep any on disk whose data this server has not had.
 
@@ -466,3 +477,8 @@ class AofManager:
         if self.files.disk is None:
             raise Error(_NO_DISK)
         return self.rewriter.request(in_transaction=in_transaction)
+
+
+def _end(sizes: dict[str, int]) -> str:
+    """Describe where an AOF ends. Empty files do not count, since a start can add one."""
+    return newest.mark({path: size for path, size in sizes.items() if size}, is_on=False)

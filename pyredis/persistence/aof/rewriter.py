@@ -61,6 +61,7 @@ class AofRewriter:
         self._failed_syncs = 0  # errors.failed_syncs when the running rewrite started
         self._covered_syncs = 0  # errors.failed_syncs when the last successful rewrite started
         self._state_at_start = ""  # the AOF state when the running rewrite started
+        self._dirty_at_start = 0  # ks.dirty then
         self._delay_minutes = 0
         self._not_before_ms: int | None = None
 
@@ -92,7 +93,7 @@ class AofRewriter:
         folder = self._files.folder
         if folder is None or self._process.purpose:
             return False
-        self._state_at_start = self._manager.state
+        self._state_at_start, self._dirty_at_start = self._manager.state, engine.ks.dirty
         try:
             self._manager.take_files()
             self._files.make(folder)
@@ -186,6 +187,10 @@ class AofRewriter:
         if self._state_at_start != manager.state:
             # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
             log("notice", "Background AOF rewrite discarded: it is no longer needed")
+        elif end.succeeded and manager.off and manager.saver.covered > self._dirty_at_start:
+            # Its file would be the later one, so a start would prefer it.
+            log("notice", "Background AOF rewrite starts over: a snapshot has newer data")
+            self.scheduled = True
         elif end.succeeded:
             log("notice", "Background AOF rewrite terminated with success")
             self.last_cow_bytes = self._process.report.cow_bytes

@@ -1,10 +1,10 @@
 """The guard's decisions: whether a restarted primary has lost data, and who has that data.
 
 **When.** The guard is *open* after a primary has started empty, or with a snapshot that ends before
-the stream in its record (``record.py``). It stays closed if the primary has its AOF, or a snapshot
-that an operator has put there. It closes when the data is back. It also closes once clients have
-written, and either a replica has synchronized or ``YOUNG_MS`` have passed. Until then, a copy
-discards those writes, as a failover would.
+the stream in its record (``record.py``). So it is with an AOF that had stopped. It stays closed
+if the primary has any other AOF, or a snapshot that an operator has put there. It closes when the
+data is back. It also closes once clients have written, and either a replica has synchronized or
+``YOUNG_MS`` have passed. Until then, a copy discards those writes, as a failover would.
 
 **Who.** A replica's PSYNC is an *offer* in two cases:
 
@@ -110,6 +110,7 @@ class StartupGuard:
         engine, history = self._engine, self._replication.history
         self._file.load()
         engine.cron_jobs.append(self._cron)
+        self._aof.on_state_change.append(self._on_aof_change)
         self._started_ms, self._dirty_at_start = engine.monotonic_ms, engine.ks.dirty
         self._started_empty = not any(db.data for db in engine.ks.dbs)
         self._before = self._file.record
@@ -122,7 +123,8 @@ class StartupGuard:
 
     def _may_lack_data(self) -> bool:
         before, aof = self._before, self._aof
-        if self._config.appendonly and not aof.began_with_snapshot:
+        has_aof = self._config.appendonly and not aof.began_with_snapshot
+        if has_aof and not aof.ends_at(before.aof_end):
             # A lost AOF is created again, without keys. But an old one may have none either.
             has_writes = bool(before.replid) and aof.current_bytes > aof.base_bytes
             return self._started_empty and not has_writes and aof.files.manifest.base_seq <= 1
@@ -131,6 +133,11 @@ class StartupGuard:
             if is_restored or before.progress(*self._loaded) >= before.exit_offset:
                 return False
         return self._started_empty or bool(before.replid)
+
+    def _on_aof_change(self) -> None:
+        """Record that the AOF has stopped, before any write that it lacks."""
+        if self._file.record.replid and (end := self._aof.stopped_at):
+            self._file.save(self._file.record._replace(aof_end=end))
 
     def on_exit(self) -> None:
         """Record what the next start needs to recognize a complete snapshot, or a restored one."""
@@ -388,4 +395,5 @@ class StartupGuard:
             lately = {name: ms for name, ms in self._seen_ms.items() if now_ms - ms <= YOUNG_MS}
             self._seen_ms = lately | seen
             fork = history.replid2, history.second_offset - 1
-            self._file.save(Record("", " ".join(sorted(self._seen_ms)), history.replid, *fork))
+            names, aof_end = " ".join(sorted(self._seen_ms)), self._aof.stopped_at
+            self._file.save(Record("", names, history.replid, *fork, aof_end=aof_end))

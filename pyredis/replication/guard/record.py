@@ -31,6 +31,7 @@ class Record(NamedTuple):
     fork_offset: int = 0  # the last byte that the two streams share
     exit_offset: int = NO_OFFSET  # the end of the stream, if the process has exited in order
     exit_stamp: int = 0  # the ``Disk.stamp`` of the snapshot at that exit
+    aof_end: str = ""  # of an AOF that has stopped, and so lacks the rest of the stream
 
     def progress(self, replid: str, offset: int) -> int:
         """Return how much of the primary's stream this history has; NO_OFFSET for another one."""

@@ -292,6 +292,8 @@ class SimDisk:
         """Return 0: simulated files have no times."""
         return 0
 
+    placed_s = modified_s
+
     def copy_access(self, model: str, name: str) -> None:
         """Do nothing: simulated files have no owners."""
 
@@ -423,6 +425,8 @@ class SimFolder:
     def modified_s(self, name: str) -> float:
         """Return 0: simulated files have no times."""
         return 0
+
+    placed_s = modified_s
 
     def copy_access(self, model: str, name: str) -> None:
         """Do nothing: simulated files have no owners."""

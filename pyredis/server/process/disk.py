@@ -155,6 +155,11 @@ class Directory:
         """Return the Unix time at which a file was last written."""
         return os.stat(self._path(name)).st_mtime
 
+    def placed_s(self, name: str) -> float:
+        """Return the Unix time at which a file was last written, moved or otherwise changed."""
+        status = os.stat(self._path(name))
+        return max(status.st_mtime, status.st_ctime)
+
     def copy_access(self, model: str, name: str) -> None:
         """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
         if self.exists(model):
