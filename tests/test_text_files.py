@@ -14,6 +14,7 @@ from pyredis.cluster.server.process import NodesFile
 from pyredis.config.config import Config
 from pyredis.config.file import CommandLine, DiskFiles, FatalConfigError, Loader, rewrite_file
 from pyredis.course import library
+from pyredis.course.document import parse_document
 from pyredis.course.exercises.library import CATALOG, all_exercises, find_exercise
 from pyredis.protocol.quoting import quote, split_args, split_lines
 from pyredis.protocol.requests import RequestReader
@@ -104,6 +105,12 @@ def test_a_course_with_hidden_files_and_capital_suffixes(save, tmp_path, monkeyp
     assert mine["blocks"] == first["blocks"]
     assert "mine" in [each.name for each in all_exercises()]
     assert find_exercise(str(exercise)).task == find_exercise("predict-lag").task
+
+
+@pytest.mark.parametrize("blanks", ["  ", "\t"])
+def test_blanks_at_the_ends_of_a_lesson_s_lines(blanks):
+    text = min(Path(library.__file__).with_name("lessons").glob("*.md")).read_text("utf-8")
+    assert parse_document(text.replace("\n", f"{blanks}\n"), "a") == parse_document(text, "a")
 
 
 def test_commands_for_a_pipe(save):

@@ -19,7 +19,7 @@ from pyredis.course.frames import parse_checks
 from pyredis.lab.scenario.tokenizer import without_comment
 
 _FENCE: Final = re.compile(
-    r"^```(scenario|predict|watch|task|compare|reading|view)\b([^\n]*)\n(.*?)^``` *$", re.M | re.S
+    r"^```(scenario|predict|watch|task|compare|reading|view)\b([^\n]*)\n(.*?)^```$", re.M | re.S
 )
 _HEADER: Final = re.compile(r"([\w-]+)(?: from ([\w-]+))?(?: without ([\w,-]+))?")
 _EXPECTATIONS: Final = ("expect", "eventually", "always")
@@ -197,6 +197,7 @@ class _Parser:
 
     def parse(self, text: str) -> Document:
         """Parse the whole text. Raises CourseError."""
+        text = "".join(f"{line.rstrip()}\n" for line in text.split("\n"))
         head = re.match(r"\s*# (.+)\n\s*((?:(?!```|#).+\n)+)", text)
         if head is None:
             self._fail("expected a line '# Title', and a paragraph that states the problem")
@@ -216,7 +217,7 @@ class _Parser:
             self._line = text.count("\n", 0, fence.start()) + 1
             at = fence.end()
             kind, header, body = fence.groups()
-            lines = [line.rstrip() for line in body.splitlines() if line.strip()]
+            lines = [line for line in body.splitlines() if line]
             if any(line.startswith("```") for line in lines):
                 self._fail("this block is not closed")
             if kind == "view":

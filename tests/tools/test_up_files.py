@@ -54,8 +54,17 @@ def test_lines_of_included_files_count_as_options() -> None:
 
 
 @pytest.mark.parametrize("group", ["", "sentinel --port 7000", "cluster", "raft"])
-def test_the_stock_file_can_be_included(group: str) -> None:
-    Path("redis.conf").write_text("port 6379\npidfile /var/run/redis_6379.pid\ndir ./\nhz 10\n")
+@pytest.mark.parametrize(
+    "lines",
+    [
+        "pidfile /var/run/redis_6379.pid\ndir ./",
+        "daemonize yes\npidfile /run/redis/redis-server.pid\n"  # Debian
+        "logfile /var/log/redis/redis-server.log\ndir /var/lib/redis",
+        "pidfile /opt/conda/var/run/redis.pid\ndir /opt/conda/var/db/redis/",
+    ],
+)
+def test_the_stock_file_can_be_included(group: str, lines: str) -> None:
+    Path("redis.conf").write_text(f"port 6379\n{lines}\nhz 10\n")
     assert prepared(f"{group} --include redis.conf") == prepared(f"{group} --hz 10")
 
 
@@ -64,7 +73,8 @@ def test_the_stock_file_can_be_included(group: str) -> None:
     [
         ("port 1", "--port 2", "port (a.conf, line 1) is 1, but the port is also set to 2"),
         ("port 0", "", "'0' is not a number from 1"),
-        ("daemonize yes", "", "daemonize (a.conf, line 1) cannot be set here"),
+        ("logfile mine.log", "", "logfile (a.conf, line 1) cannot be set here"),
+        ("dir /data", "", "with --keep"),
         ("bind 0.0.0.0", "", "bind (a.conf, line 1) needs --host"),
         ("dir .", "--keep other", "with --keep"),
         ("unixsocket s", "cluster", "all servers would share that path"),

@@ -23,6 +23,8 @@ from pyredis.lab.simulator import map_seeds
 
 _SERVERS_CPU_S: Final = 20  # the limit for one run of a client; a normal run takes under 1 s
 _SERVERS_MEMORY_MB: Final = 1024
+_FOREIGN_CHARACTER: Final = re.compile("syntax error: invalid (non-printable )?character")
+"""What Python says of the curly quotes and no-break spaces of word processors and web pages."""
 _COLUMNS: Final = (
     "student",
     "exercise",
@@ -81,14 +83,23 @@ class FileGrader(NamedTuple):
         if submission.problem:
             return Graded(not_graded(self.exercise, submission.problem), [])
         if self.exercise.kind in ("client", "monitor"):
-            return self._grade_in_worker(submission, on_check)
-        *_, graded = self._steps(submission, on_check)
-        is_guessed = self.is_personal and submission.student.id and not _typed_names(submission)
-        if is_guessed and result_of(graded.grade) == "failed":
-            # The platform may spell the name otherwise than the student did to draw the task.
-            problem = f"{submission.filename} lacks the line 'student NAME' that tells its task"
-            return Graded(not_graded(self.exercise, problem), [])
+            graded = self._grade_in_worker(submission, on_check)
+        else:
+            *_, graded = self._steps(submission, on_check)
+        if not graded.grade["passed"] and (doubt := self._doubt(submission, graded.grade)):
+            return Graded(not_graded(self.exercise, doubt), graded.warnings)
         return graded
+
+    def _doubt(self, submission: Submission, grade: Grade) -> str:
+        """Return why an answer that has not passed might be right nevertheless, or ""."""
+        if submission.doubt or not grade["graded"]:
+            return submission.doubt
+        if _FOREIGN_CHARACTER.search(grade["message"]):
+            return f"{grade['message']}; type it again in an editor for plain text"
+        if self.is_personal and submission.student.id and not _typed_names(submission):
+            # The platform may spell the name otherwise than the student did to draw the task.
+            return f"{submission.filename} lacks the line 'student NAME' that tells its task"
+        return ""
 
     def _task_of(self, submission: Submission) -> Exercise:
         if not self.is_personal:

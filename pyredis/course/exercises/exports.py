@@ -34,15 +34,17 @@ SIZE_MAX: Final = 64 * 1024  # bytes of an answer
 _OWN_ZIP_MAX: Final = 10_000_000  # bytes of a ZIP that a student has handed in
 _EXPORT_MAX: Final = 1_000_000_000  # bytes of a class's ZIP
 _FILES_MAX: Final = 100_000
+_CANDIDATES_MAX: Final = 20  # files that are read to find one student's answer
 _UTF8_NAME: Final = 0x800  # a flag of a ZIP's entry
 _ZIP_ERRORS: Final = (zipfile.BadZipFile, zlib.error, EOFError, RuntimeError, ValueError)
 _MOODLE: Final = re.compile(
     r"(?P<name>.+?)(?:_(?P<id>\d+))?_assignsubmission_[a-z]+(?:_(?P<file>.*))?"
 )
 _CANVAS: Final = re.compile(
-    r"(?!\d)(?:(?P<name>[^ .]+?)_)??(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
+    r"(?!\d)(?:(?P<name>[^ .]*?)_)??(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
     r"(?:\d+_|(?=(?:text|link)\.html$))(?P<file>.+)"
 )
+_EMPTY: Final = "{} is empty"
 _COPY_NUMBER: Final = r"(?: ?\(\d+\))?"  # which a browser adds to a second download
 
 
@@ -60,6 +62,7 @@ class Submission(NamedTuple):
     filename: str
     text: str = ""
     problem: str = ""  # why it cannot be graded
+    doubt: str = ""  # why it gets no mark unless it passes
 
 
 class _Entry(NamedTuple):
@@ -163,26 +166,39 @@ def _owner(entry: _Entry) -> tuple[Student, _Entry]:
 
 
 def _choose(student: Student, entries: list[_Entry], exercise: Exercise) -> Submission:
-    """Read the only file of the right type, or among several the one with the exercise's name."""
+    """Read the only file of the right type, or among several the one with the exercise's name.
+
+    A file in which the student has written nothing counts only if there is no other.
+    """
     files = [each for each in entries if each.open is not None]
-    candidates = _of_type(files, exercise.suffix)
-    if not candidates and len(archives := _of_type(files, ".zip")) == 1:
+    if len(archives := _of_type(files, ".zip")) == 1:
         try:
-            files = _listed(_members(io.BytesIO(_content(archives[0], _OWN_ZIP_MAX))))
+            packed = _listed(_members(io.BytesIO(_content(archives[0], _OWN_ZIP_MAX))))
+            files = [each for each in (*files, *packed) if each.open and each not in archives]
         except OSError as error:
-            return _unreadable(student, archives[0], error)
-        candidates = _of_type([each for each in files if each.open is not None], exercise.suffix)
+            if not _of_type(files, exercise.suffix):
+                return _unreadable(student, archives[0], error)
+    candidates = _of_type(files, exercise.suffix)
     if not candidates:
         only = f", only {_names(files)}" if files else ""
         return Submission(student, "", problem=f"there is no {exercise.suffix} file{only}")
-    first, *others = [each for each in candidates if _is_named(each.name, exercise)] or candidates
-    submission = _read(student, first)
-    if any(_read(student, each).text != submission.text for each in others):
-        problem = f"there are several answers, {_names([first, *others])}; keep one"
-        return Submission(student, "", problem=problem)
-    if not submission.problem and not submission.text.strip():
-        return submission._replace(problem=f"{first.name} is empty")
-    return submission
+    named = [each for each in candidates if _is_named(each.name, exercise)]
+    for group in (named, candidates):
+        read = [_read(student, each) for each in group[:_CANDIDATES_MAX]]
+        answers = [each for each in read if not _is_untouched(each, exercise)]
+        if len(group) > _CANDIDATES_MAX or len({each.text for each in answers}) > 1:
+            problem = f"there are several answers, {_names(group)}; keep one"
+            return Submission(student, "", problem=problem)
+        if answers:
+            return answers[0]
+    return _read(student, (named or candidates)[0])
+
+
+def _is_untouched(submission: Submission, exercise: Exercise) -> bool:
+    """Return whether a file is empty, or is as ``lab start`` has written it for anybody."""
+    words = re.sub(r"(?m)^student .*", "", submission.text).split()
+    is_empty = submission.problem == _EMPTY.format(submission.filename)
+    return is_empty or words == exercise.template().split()
 
 
 def _of_type(files: list[_Entry], suffix: str) -> list[_Entry]:
@@ -207,11 +223,16 @@ def _read(student: Student, entry: _Entry) -> Submission:
         text = read_text(io.BytesIO(_content(entry, SIZE_MAX)), "replace")
     except OSError as error:
         return _unreadable(student, entry, error)
+    if not text.strip():
+        return Submission(student, entry.name, problem=_EMPTY.format(entry.name))
+    if text.startswith("{\\rtf"):  # TextEdit and WordPad save this by default.
+        problem = f"{entry.name} is rich text; save it as plain text"
+        return Submission(student, entry.name, problem=problem)
     for number, line in enumerate(text.split("\n"), 1):
         if "\ufffd" in line.partition("#")[0]:  # In a comment, a wrong letter does no harm.
             shown = line.strip()[:40].replace("\ufffd", "?")
-            problem = f"{entry.name}, line {number}: {shown!r} is not valid UTF-8; save it as UTF-8"
-            return Submission(student, entry.name, problem=problem)
+            doubt = f"{entry.name}, line {number}: {shown!r} is not valid UTF-8; save it as UTF-8"
+            return Submission(student, entry.name, text, doubt=doubt)
     return Submission(student, entry.name, text)
 
 
@@ -235,14 +256,19 @@ def _listed(entries: Iterator[_Entry]) -> list[_Entry]:
     found = list(islice(entries, _FILES_MAX + 1))
     if len(found) > _FILES_MAX:
         raise OSError(0, f"it has more than {_FILES_MAX:,} files")
-    return [each for each in found if each.parts and not any(map(is_hidden, each.parts))]
+    return [each for each in found if each.parts and not any(map(_is_litter, each.parts))]
+
+
+def _is_litter(name: str) -> bool:
+    # For somebody with a single name, registers put a dot in the place of the other.
+    return is_hidden(name) and not name.startswith(". ")
 
 
 def _walk(root: Path) -> Iterator[_Entry]:
     """Yield all that is below a folder, without following symbolic links."""
     os.listdir(root)  # ``os.walk`` would pass over an error here.
     for folder, folders, files in os.walk(root):
-        folders[:] = sorted(name for name in folders if not is_hidden(name))
+        folders[:] = sorted(name for name in folders if not _is_litter(name))
         parts = Path(folder).relative_to(root).parts
         yield from (_Entry((*parts, name), None) for name in folders)
         for name in sorted(files):

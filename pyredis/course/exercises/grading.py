@@ -286,7 +286,10 @@ def _mark_prediction(exercise: Predict, text: str, sheet: Sheet) -> Iterator[Non
             messages.append(f"This is the task of {task.student}.")
         sheet.conclude(" ".join(messages), " ".join(check["hint"] for check in wrong))
     else:
-        sheet.conclude("All predictions are right.")
+        # A lecturer sees the spelling, since it might have been chosen to draw a friend's task.
+        is_respelled = exercise.student not in ("", task.student)
+        whose = f" This is the task of {task.student}." if is_respelled else ""
+        sheet.conclude(f"All predictions are right.{whose}")
         # The story has the answers, so only a student who has found them gets it.
         scenario = parse_scenario(task.drawn_scenario(), task.name)
         sheet.record(task.title, scenario, _PREDICTION_SEED)

@@ -29,6 +29,12 @@ _TIME: Final = re.compile(rf"(?<!\S)({_NUMBER}) ?({'|'.join(_TIME_UNITS)})(?!\S)
 _IN_SECONDS: Final = ("min-replicas-max-lag", "repl-backlog-ttl", "repl-timeout", "timeout")
 """Directives whose value is a time, but has no unit."""
 _STUDENT_LINE: Final = re.compile(r"\s*student(?:\s*[=:]|\s|$)(.*)", re.IGNORECASE)
+_NAME_WORDS_MAX: Final = 50
+_TWO_LETTERS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "ø": "oe", "å": "aa"})
+_PLAIN_LETTERS: Final = str.maketrans(
+    {"ł": "l", "\u0131": "i", "ø": "o", "đ": "d", "ð": "d", "þ": "th", "æ": "ae", "œ": "oe"}
+)
+"""Letters that Unicode does not split into a plain letter and an accent."""
 
 
 class UnclearError(SubmissionError):
@@ -165,11 +171,15 @@ def is_same_student(typed: str, listed: str) -> bool:
 
     Learning platforms drop spaces, punctuation and accents, and may put the family name first.
     """
-    words = list(filter(None, map(_letters, typed.replace(",", " ").split())))
-    orders = ("".join(words[at:] + words[:at]) for at in range(len(words)))
-    letters = _letters(listed)
-    return typed == listed or (0 < len(letters) == len(_letters(typed)) and letters in orders)
+    return typed == listed or not _spellings(typed).isdisjoint(_spellings(listed))
 
 
-def _letters(name: str) -> str:
-    return "".join(filter(str.isalnum, unicodedata.normalize("NFKD", name.casefold())))
+def _spellings(name: str) -> set[str]:
+    """Return the letters of a name, beginning with each of its words, as ASCII may spell them."""
+    name = unicodedata.normalize("NFC", name.casefold()).replace(",", " ")
+    found = set()
+    for table in ({}, _TWO_LETTERS):
+        plain = unicodedata.normalize("NFKD", name.translate(table)).translate(_PLAIN_LETTERS)
+        words = ["".join(filter(str.isalnum, word)) for word in plain.split(None, _NAME_WORDS_MAX)]
+        found.update("".join(words[at:] + words[:at]) for at in range(len(words)))
+    return found - {""}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import re
 import shlex
 import sys
@@ -104,7 +105,8 @@ def _prepare_outputs(options: argparse.Namespace) -> None:
         except OSError as error:
             raise LabError(f"{error.filename}: {error.strerror}") from error
     for output in (options.json, options.csv, options.gradescope):
-        if output is not None:
+        # Earlier marks stay until there are new ones.
+        if output is not None and not (output.is_file() and os.access(output, os.W_OK)):
             write_file(output, b"")
 
 

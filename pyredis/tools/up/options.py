@@ -56,8 +56,14 @@ _PRODUCTION_DIRECTIVES: Final = (
     "metrics-port",
     "metrics-bind",
 )
-_STOCK_LINES: Final = (("dir", "./"), ("pidfile", "/var/run/redis_6379.pid"))
-"""Lines of Redis' own redis.conf that nobody has chosen. Each node gets its own places instead."""
+_STOCK_LINE: Final = re.compile(
+    r"daemonize yes|dir (\./|/var/lib/redis/?|.*/var/db/redis/?)"
+    r"|pidfile .*/run/redis.*|logfile /var/log/redis/.*"
+)
+"""Lines of the redis.conf of Redis, Debian and conda-forge that nobody has chosen.
+
+They name the places of an installed service. Each node gets its own places instead.
+"""
 _NODES_MAX: Final = 150  # Each is a process of about 40 MB.
 _UNCHECKED_DIRECTIVES: Final = ("user", "rename-command", "loadmodule")
 _SHAPE_OPTIONS: Final = ("port", "replicas", "sentinels", "shards", "members")
@@ -241,7 +247,7 @@ def parse(
     directives = []
     bind: list[str] = []
     for directive in resolved(given):
-        if directive.place and (directive.name, *directive.values) in _STOCK_LINES:
+        if directive.place and _STOCK_LINE.fullmatch(" ".join([directive.name, *directive.values])):
             continue
         if directive.name == "port":
             options.port = _included_port(parser, kind, directive, options.port)

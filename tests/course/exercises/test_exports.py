@@ -17,6 +17,7 @@ from pyredis.course.exercises.batch import FileGrader, result_of
 from pyredis.course.exercises.exports import Student, Submission, read_export
 from pyredis.course.exercises.grading import grade
 from pyredis.course.exercises.library import find_exercise
+from pyredis.course.exercises.typed import is_same_student
 from pyredis.tools.lab import main
 from tests.course.exercises.answers import ANSWERS
 
@@ -95,7 +96,7 @@ def test_what_cannot_be_graded_has_a_row_with_the_reason(export):
         "b_2_text.html": ("", "no .py file, only text.html"),
         "c_3_12_vote-rule.py": ("x", "several answers"),
         "d.py": (" \n", "is empty"),
-        "e.py": ("gr\xf6\xdfer = 1".encode("cp1252"), "not valid UTF-8"),
+        "e.py": ("{\\rtf1\\ansi def f():\\\n}", "plain text"),
         "f.py": ("#" * (exports.SIZE_MAX + 1), "larger than 64 kB"),
         "g.zip": ("PK", "no ZIP"),
         "h.zip": (zipped({"a.py": "x"}, zipfile.ZIP_BZIP2), "unusual compression"),
@@ -107,6 +108,68 @@ def test_what_cannot_be_graded_has_a_row_with_the_reason(export):
     found, _ = read_export(export(files | {"c_3_13_vote-rule (1).py": "y"}), RULE)
     for submission, (_, reason) in zip(found, cases.values(), strict=True):
         assert reason in submission.problem
+
+
+def test_the_answer_is_found_beside_other_files(export):
+    files = {
+        ". Sukarno_1_assignsubmission_file/a.py": "a",  # Registers put a dot for a missing name.
+        "_2_9001_a.py": "b",
+        "c/vote-rule.py": RULE.template().replace("\n", "\r\n"),
+        "c/mine.py": "c",
+        "d/test.py": "x",
+        "d/work.zip": zipped({"vote-rule.py": "d"}),
+        "e/vote-rule.py": "",
+        "e/vote-rule (1).py": "e",
+        "f/vote-rule.py": RULE.template(),
+    }
+    found, _ = read_export(export(files), RULE)
+    assert [each.student.id for each in found[:2]] == ["1", "2"]
+    assert [each.text for each in found] == [*"abcde", RULE.template()]
+
+
+def test_a_drawn_template_is_not_the_answer(export):
+    files = {"a/predict-lag.txt": LAG.for_student("a").template(), "a/mine.txt": "x", "b.txt": "y"}
+    assert [each.text for each in read_export(export(files), LAG)[0]] == ["x", "y"]
+
+
+def test_very_many_answers_are_not_read(tmp_path):
+    (tmp_path / "a.zip").write_bytes(zipped({f"{each}.py": "x" for each in range(100)}))
+    (found,), _ = read_export(tmp_path, RULE)
+    assert "several answers" in found.problem
+
+
+SLOTS = ANSWERS["hash-slots"].solution
+
+
+@pytest.mark.parametrize(
+    ("content", "status", "message"),
+    [
+        pytest.param(
+            f'{SLOTS}\n"""Größe"""'.encode("cp1252"), 0, "Passed", marks=pytest.mark.slow, id="doc"
+        ),
+        ("größe = 1".encode("cp1252"), 2, "line 1: 'gr??e = 1' is not valid UTF-8"),
+        ("def slot_of(key):\n\xa0\xa0return 0".encode(), 2, "U+00A0"),
+        ("print(\u201chello\u201d)".encode(), 2, "U+201C"),
+        (b"\r\n", 2, "is empty"),
+        (b"def slot_of(key)", 1, "syntax error"),
+    ],
+)
+def test_what_an_editor_does_to_code_is_no_zero(content, status, message, tmp_path, capsys):
+    (tmp_path / "a.py").write_bytes(content)
+    assert main(["grade", "hash-slots", str(tmp_path / "a.py")]) == status
+    assert message in capsys.readouterr().out
+
+
+def test_earlier_marks_survive_an_interrupted_grading(tmp_path, monkeypatch):
+    def interrupt(*arguments):
+        raise SystemExit
+
+    (tmp_path / "a.txt").write_text("lost 1")
+    (tmp_path / "marks.csv").write_text("by hand")
+    monkeypatch.setattr(FileGrader, "grade", interrupt)
+    with pytest.raises(SystemExit):
+        main(["grade", "predict-lag", str(tmp_path), "--csv", str(tmp_path / "marks.csv")])
+    assert (tmp_path / "marks.csv").read_text() == "by hand"
 
 
 def test_names_in_a_zip(tmp_path, monkeypatch):
@@ -150,6 +213,34 @@ def test_not_graded_is_no_zero(export, tmp_path, capsys):
 def test_personal_tasks_recognize_the_student(student, line, result):
     grader = FileGrader(LAG, explain=False, is_personal=True)
     assert result_of(grader.grade(Submission(student, "a.txt", f"{line}\n{ELEVE}")).grade) == result
+
+
+@pytest.mark.parametrize(
+    ("typed", "listed", "is_same"),
+    [
+        ("anna mueller", "Anna Müller", True),
+        ("anna muller", "mülleranna", True),
+        ("lukasz walesa", "Łukasz Wałęsa", True),
+        ("ipek isik", "İpek I\u015f\u0131k", True),
+        ("søren ærø", "Soeren Aeroe", True),
+        ("李伟", "伟 李", True),
+        ("li ana", "Ian Al", False),
+        ("anna mueller", "Anna Muller", False),
+        ("?", "!", False),
+    ],
+)
+def test_spellings_of_one_name(typed, listed, is_same):
+    assert is_same_student(typed, listed) == is_same
+
+
+def test_a_mark_shows_a_spelling_that_is_not_the_platform_s():
+    grader = FileGrader(LAG, explain=False, is_personal=True)
+    own, other = (
+        grader.grade(Submission(Student(name), "a.txt", f"student élève un\n{ELEVE}")).grade
+        for name in ("Élève Un", "Eleve Un")
+    )
+    assert own["message"] == "All predictions are right."
+    assert other["message"] == "All predictions are right. This is the task of élève un."
 
 
 @pytest.mark.parametrize("name", DRAWN)
