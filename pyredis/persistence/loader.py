@@ -142,7 +142,7 @@ class DataLoader:
         """Prepare to load an AOF that is newer than the snapshot, although ``appendonly`` is no.
 
         A crash after CONFIG SET appendonly yes leaves such files. Raises AofError if the snapshot
-        may be meant, and OSError.
+        may be meant.
         """
         snapshot, name = self.engine.config.dbfilename, paths[0].partition("/")[0]
         if not is_left_behind(disk, snapshot, paths):

@@ -20,7 +20,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.config.config import Config
-from pyredis.persistence.rdb.format import Aux, RdbError
+from pyredis.persistence.rdb.format import Aux, End, Header, RdbError
 from pyredis.persistence.rdb.reader import Reader
 
 if TYPE_CHECKING:
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
 
 MARK_FIELD: Final = "aof-end"
 _HEAD_BYTES: Final = 1 << 14  # the AUX fields come first
+_AT_ONCE_S: Final = 0.02  # A change of the whole folder's owner touches all files within this time.
 
 
 class Age(Enum):
@@ -54,6 +55,8 @@ def snapshot_age(disk: Disk, name: str, sizes: Mapping[str, int]) -> Age:
         aux = _read_aux(disk, name)
         aof_s = max(map(disk.modified_s, sizes), default=0)
         is_later_file = disk.modified_s(name) > aof_s
+        is_moved_in = disk.placed_s(name) > max(map(disk.placed_s, sizes), default=0) + _AT_ONCE_S
+        is_first_data = (is_later_file or is_moved_in) and _is_blank(disk, sizes)
     except OSError:
         return Age.OLDER
     found = aux.get(MARK_FIELD.encode(), b"").decode("ascii", "replace")
@@ -61,8 +64,10 @@ def snapshot_age(disk: Disk, name: str, sizes: Mapping[str, int]) -> Age:
         return Age.NEWER
     if found == mark(sizes, is_on=True):
         return Age.SAME
+    if is_first_data:
+        return Age.NEWER
     if not is_later_file:
-        return Age.OLDER
+        return Age.OLDER_IN_LATER_FILE if is_moved_in else Age.OLDER
     taken = aux.get(b"ctime", b"")  # in whole seconds
     if found or not taken.isdigit() or int(taken) + 1 <= aof_s:
         return Age.OLDER_IN_LATER_FILE
@@ -70,27 +75,41 @@ def snapshot_age(disk: Disk, name: str, sizes: Mapping[str, int]) -> Age:
 
 
 def is_left_behind(disk: Disk, name: str, paths: Sequence[str]) -> bool:
-    """Return whether an ``OLDER`` snapshot is missing, or has lain there while the AOF went on.
+    """Return whether an older snapshot is missing, or has lain there while the AOF went on.
 
     Otherwise somebody may have put it there to be loaded, or a copy has mixed up the files' times.
-    ``paths`` are the files of the AOF, its base first. Raises OSError.
+    ``paths`` are the files of the AOF, its base first.
     """
     if not disk.exists(name):
         return True
-    if disk.placed_s(name) > max(map(disk.modified_s, paths)):
+    try:
+        if disk.placed_s(name) > max(map(disk.modified_s, paths)):
+            return False
+        aux, base_aux = _read_aux(disk, name), _read_aux(disk, paths[0])
+    except OSError:
         return False
-    aux = _read_aux(disk, name)
     if MARK_FIELD.encode() in aux:
         return True
-    taken, begun = aux.get(b"ctime", b""), _read_aux(disk, paths[0]).get(b"ctime", b"")
+    taken, begun = aux.get(b"ctime", b""), base_aux.get(b"ctime", b"")
     return taken.isdigit() and begun.isdigit() and int(taken) <= int(begun)
 
 
+def _is_blank(disk: Disk, sizes: Mapping[str, int]) -> bool:
+    """Return whether the AOF is as a first start has made it: without keys, commands or rewrite."""
+    base = next(iter(sizes), "")
+    if ".1.base." not in base or sum(sizes.values()) > sizes[base]:
+        return False
+    return not sizes[base] or set(map(type, _read_head(disk, base))) == {Header, Aux, End}
+
+
 def _read_aux(disk: Disk, name: str) -> dict[bytes, bytes]:
+    return {event.name: event.value for event in _read_head(disk, name) if isinstance(event, Aux)}
+
+
+def _read_head(disk: Disk, name: str) -> Sequence[object]:
     with contextlib.closing(disk.open(name)) as file:
         head = file.read(_HEAD_BYTES)
     try:
-        events = Reader(Config()).feed(head)
+        return Reader(Config()).feed(head)
     except RdbError:
-        return {}
-    return {event.name: event.value for event in events if isinstance(event, Aux)}
+        return ()

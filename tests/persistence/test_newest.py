@@ -207,13 +207,56 @@ def test_a_snapshot_without_a_mark_is_judged_by_time(
     server("SET", "a", "aof")
     server("CONFIG", "SET", "appendonly", "no")
     server.feed(("SET", "a", "rdb"), ("SAVE",))
+    os.utime(tmp_path / "dump.rdb", (now_s + written_s,) * 2)
     for path in (tmp_path / FOLDER).iterdir():
         os.utime(path, (now_s + 0.5,) * 2)
-    os.utime(tmp_path / "dump.rdb", (now_s + written_s,) * 2)
     server = start(disk, "yes")
     server.node.aof.feed.drop()
     assert server("GET", "a") == loaded
     assert (tmp_path / "dump.rdb.unused").exists() == is_set_aside
+
+
+class WithMovedSnapshot(Directory):
+    """A folder into which the snapshot was moved a minute after everything else."""
+
+    def placed_s(self, name):
+        return super().placed_s(name) + (60 if name == "dump.rdb" else 0)
+
+
+def move_backup_into(folder):
+    """Give a stopped server an old snapshot of another, and return its bytes."""
+    other = start(SimDisk(), "no", ManualClock(1000))
+    other.feed(("SET", "a", "backup"), ("SAVE",))
+    (folder / "dump.rdb").write_bytes(backup := other.disk.files()["dump.rdb"])
+    os.utime(folder / "dump.rdb", (1, 1))
+    return backup
+
+
+def test_no_save_replaces_a_backup_that_was_moved_beside_the_aof(tmp_path):
+    disk = WithMovedSnapshot(str(tmp_path))
+    start(disk, "yes").feed(("SET", "a", "aof"), ("CONFIG", "SET", "appendonly", "no"))
+    backup = move_backup_into(tmp_path)
+    replies = start(disk, "yes").feed(("GET", "a"), ("CONFIG", "SET", "appendonly", "no"))
+    assert replies[0] == b"aof"
+    assert (tmp_path / "dump.rdb.unused").read_bytes() == backup
+
+
+@pytest.mark.parametrize("appendonly", ["yes", "no"])
+@pytest.mark.parametrize("preamble", ["yes", "no"])
+def test_a_backup_is_loaded_beside_an_aof_that_never_had_data(tmp_path, appendonly, preamble):
+    disk = WithMovedSnapshot(str(tmp_path))
+    SimServer(disk, aof_use_rdb_preamble=preamble)("CONFIG", "SET", "appendonly", "no")
+    move_backup_into(tmp_path)
+    replies = start(disk, appendonly).feed(("GET", "a"), ("CONFIG", "SET", "appendonly", "no"))
+    assert replies[0] == b"backup"
+
+
+def test_the_refusal_has_the_cure_if_the_aof_lacks_a_file(tmp_path):
+    disk = Directory(str(tmp_path))
+    start(disk, "yes").feed(("SAVE",), ("CONFIG", "SET", "appendonly", "no"))
+    (tmp_path / FOLDER / "appendonly.aof.1.base.rdb").unlink()
+    with pytest.raises(LoadError, match="move appendonlydir away"):
+        start(disk, "no")
 
 
 def test_switching_the_aof_on_keeps_one_that_another_server_has_written_meanwhile():
