@@ -2,24 +2,28 @@
 
 Equal arguments, such as 15 and 15.0, have one key, so that an invalidation of either reaches both.
 But a function can tell them apart, and also two dicts in different order, or one instant in two
-time zones. So an entry records the *variant* of its call, and is a miss for any other. Arguments
-that have no such twins, like strings, need no variant.
+time zones. So an entry records the *variant* of its call, and is a miss for any other. An entry
+without one, such as another program's, suits only arguments that the key describes exactly.
 """
 
 import datetime
 import decimal
+import enum
 import hashlib
 import inspect
 import re
 import sys
 import uuid
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from pyredis.caching.scripts import PLAIN
 from pyredis.caching.values import state_of
 
 _SCALARS = (type(None), bool, str, bytes, uuid.UUID)
+_NUMBERS = (int, float, decimal.Decimal)
 _ADDRESS_IN_REPR = re.compile(" at 0x[0-9a-fA-F]+")  # of a time zone with the default repr
 _TIMES = (datetime.date, datetime.time, datetime.datetime, datetime.timedelta)
 _MAX_ARGUMENTS_LENGTH = 200
@@ -58,10 +62,41 @@ class Keys:
             parts = [self._key(*bound.args, **bound.kwargs)]
         text = ",".join(_text(each, is_exact=False) for each in parts)
         exact = ",".join(_text(each, is_exact=True) for each in parts)
-        variant = "" if exact == text else hashlib.sha256(exact.encode()).hexdigest()[:32]
+        variant = PLAIN if exact == text else hashlib.sha256(exact.encode()).hexdigest()[:32]
         if len(text) > _MAX_ARGUMENTS_LENGTH:
             text = "#" + hashlib.sha256(text.encode()).hexdigest()
         return f"{self.prefix}{text})", variant
+
+
+class DefaultNames:
+    """The functions of one cache that go by their own names, which need not be unique.
+
+    A module can define a name twice, and ``functools.wraps`` gives a wrapper that of its function.
+    """
+
+    def __init__(self) -> None:
+        self._owners: dict[str, tuple[object, Callable[..., object]]] = {}
+
+    def claim(self, function: Callable[..., object]) -> None:
+        """Raise TypeError if a different function has the same name."""
+        name = _unique_name(function, "name")
+        # A module gets a new spec when it is reloaded, and may then replace its functions.
+        spec = getattr(sys.modules.get(function.__module__), "__spec__", None)
+        owner_spec, owner = self._owners.get(name, (spec, function))
+        if owner_spec is spec and _definition(owner) != _definition(function):
+            raise TypeError(f"{name} is also the name of another function; pass name= to cached.")
+        self._owners[name] = spec, function
+
+
+def _definition(function: Callable[..., object]) -> list[object]:
+    """Return the code and the simple parameters of a function and of those that it wraps."""
+    parts: list[object] = [getattr(function, "__code__", type(function))]
+    for cell in getattr(function, "__closure__", None) or ():
+        with suppress(ValueError):  # the variable has no value yet
+            if type(cell.cell_contents) in (*_SCALARS, *_NUMBERS):
+                parts.append(cell.cell_contents)
+    wrapped = getattr(function, "__wrapped__", None)
+    return parts if wrapped is None else parts + _definition(wrapped)
 
 
 def class_name(function: Callable[..., object]) -> str:
@@ -117,13 +152,13 @@ def _exact_time(value: datetime.datetime) -> str:
 def _text(value: Any, *, is_exact: bool) -> str:
     """Return a text that is the same in every process, and differs for values that are not equal.
 
-    An exact text also differs for equal values that a function can tell apart. Where there are such
-    values, it differs from the other text.
+    An exact text also differs for equal values that a function can tell apart. Of such values, at
+    most one has an exact text that is the same as the other text.
     """
     kind = type(value)  # a subclass may have state that its repr does not show
     if kind in _SCALARS:
         return repr(value)
-    if kind in (int, float, decimal.Decimal):
+    if kind in _NUMBERS:
         if is_exact:
             return f"={value!r}"
         return repr(value) if kind is int else _canonical_number(value)
@@ -133,6 +168,8 @@ def _text(value: Any, *, is_exact: bool) -> str:
         return repr(value)
     if isinstance(value, type):
         return _unique_name(value, "key")
+    if isinstance(value, enum.Enum) and not is_exact and value == value.value:  # as in a StrEnum
+        return _text(value.value, is_exact=False)
     return _collection_text(value, is_exact=is_exact)
 
 
@@ -140,7 +177,10 @@ def _collection_text(value: Any, *, is_exact: bool) -> str:
     kind = type(value)
     text = partial(_text, is_exact=is_exact)
     if (state := state_of(value)) is not None:
-        return f"{_unique_name(kind, 'key')}({','.join(map(text, state.values()))})"
+        content = f"{_unique_name(kind, 'key')}({','.join(map(text, state.values()))})"
+        # Classes can share a name: those of a factory, and those of two versions of a program.
+        names = value.name if isinstance(value, enum.Enum) else list(state)
+        return f"{content}={names!r}" if is_exact else content
     # No braces are added: a cluster would take them for a hash tag.
     if kind in (list, tuple):
         return f"{kind.__name__}({','.join(map(text, value))})"

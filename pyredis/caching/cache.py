@@ -182,8 +182,8 @@ class Cache(Reading[ThreadDriver], Writing[ThreadDriver]):
         """Apply queued writes to the source, and return how many have left the queue.
 
         Writes are applied in order, each at least once. Later writes have greater tokens, and the
-        source should refuse one with a smaller token than it has seen. Returns 0 while another
-        worker is active.
+        source should accept only a token that is greater than all it has seen. Returns 0 while
+        another worker is active.
 
         Args:
             writer: The function that changes the source. It is called as

@@ -76,7 +76,8 @@ def cached(
     Args:
         cache: An ``AsyncCache`` for a coroutine function, and a ``Cache`` for any other.
         name: The start of the keys; by default the function's module and qualified name. It is
-            needed for a closure, a lambda, a bound method, or a function in a script.
+            needed for a closure, a lambda, a bound method, a function in a script, or a second
+            function of the same name. Functions with the same ``name`` share their results.
         key: A function that receives the arguments, and returns what identifies the call. It is
             needed for arguments other than plain data, such as the ``self`` of most methods.
         tags: The tags of each result, or a function of the arguments that returns them.
@@ -99,6 +100,8 @@ def cached(
         if is_async != isinstance(cache, AsyncCache):
             raise TypeError("Use an AsyncCache for a coroutine function, and a Cache otherwise.")
         keys = Keys(function, name, key)
+        if not name:
+            cache._default_names.claim(function)
 
         def call(*args: P.args, **kwargs: P.kwargs) -> object:
             plain = functools.partial(function, *args, **kwargs)

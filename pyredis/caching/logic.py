@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import Any, Generic, TypeVar, Unpack
 
 from pyredis.caching import scripts, values
+from pyredis.caching.arguments import DefaultNames
 from pyredis.caching.backend import Backend
 from pyredis.caching.changes import Changes
 from pyredis.caching.errors import SerializationError
@@ -110,6 +111,7 @@ class Logic(Generic[D]):
         self._local_ttl = seconds("local_ttl", local_ttl)
         self._timeout = seconds("timeout", timeout, 0.001)
         self._retry_after = seconds("retry_after", retry_after)
+        self._default_names = DefaultNames()
         self._start()
         _instances.add(self)
 

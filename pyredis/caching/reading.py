@@ -59,6 +59,8 @@ class Reading(Logic[D]):
                 match request.verdict:
                     case Verdict.LOAD | Verdict.REFRESH | Verdict.NESTED:
                         yield from self._load_and_store([request], load)
+                    case Verdict.PASS if queued := (yield from self._queued([request])):
+                        request.data = self._encode(queued[request.name])
                     case Verdict.PASS:
                         yield from self._load_locally(request, load)
                     case Verdict.WAIT:
@@ -143,7 +145,12 @@ class Reading(Logic[D]):
                 if not self._fall_back([each for each in own if each.data is None], error):
                     raise
             if requests := [each for each in requests if each.data is None]:
-                yield from self._pause(requests[0])
+                try:
+                    yield from self._pause(requests[0])
+                except OverloadError as error:
+                    if not self._fall_back(requests, error):
+                        raise
+                    return
 
     # Asking Redis
 
@@ -254,7 +261,8 @@ class Reading(Logic[D]):
         started = time.monotonic()
         with self._leased(leased):
             try:
-                values = yield from self._prepare(leased)
+                yield from self._note_tags(leased)
+                values = yield from self._queued(requests)
                 for each in requests:
                     if each.name in values:
                         each.data = self._encode(values[each.name])
@@ -275,21 +283,21 @@ class Reading(Logic[D]):
                 each.own.data = each.data
             yield from self._store(leased, lifetimes, time.monotonic() - started)
 
-    def _prepare(self, requests: Sequence[Request]) -> Steps[dict[str, Any]]:
-        """Note the versions of the tags. Return the queued writes, as ``_queued`` does.
-
-        The source does not have such a value yet, so the loader would return an older one.
-        """
+    def _note_tags(self, requests: Sequence[Request]) -> Steps[None]:
+        """Note the versions that the tags have before the load."""
         if requests and (tags := requests[0].policy.tags):
             recorded = (yield from self._tags.versions(tags)).record(tags)
             for each in requests:
                 if recorded is None:  # the value could not be invalidated, so it is not stored
                     each.generation = b""
                 each.tags = recorded or ""
-        return (yield from self._queued(requests))
 
     def _queued(self, requests: Sequence[Request]) -> Steps[dict[str, Any]]:
-        """Return the values of the last queued writes of these keys; None for a deletion."""
+        """Return the values of the last queued writes of these keys; None for a deletion.
+
+        The source does not have such a value yet, so the loader would return an older one. Also a
+        reader without a lease must ask: a full server refuses the lease, but still has the queue.
+        """
         writes = {}
         if requests:
             with suppress(UnavailableError):  # ``drain`` removes what is loaded in the meantime

@@ -51,6 +51,9 @@ class Script:
 FOREIGN = b"foreign"
 """The reply of a script for an entry, if the key is foreign."""
 
+PLAIN = "="
+"""The variant of a call whose key describes its arguments exactly, and of an entry without one."""
+
 _OWN = """
 if redis.pcall('HEXISTS', key, 'cache_created') ~= 1 and redis.call('EXISTS', key) == 1 then
     return 'foreign'
@@ -89,7 +92,8 @@ local function read(name)
     if not (created and value) or tags and string.find(tags, '\\n') then return nil, 0 end
     if ARGV[4] and not has_tags(tags) then return nil, 0 end
     if ARGV[2] and cost ~= '-1' then  -- a written value is meant for all readers of its key
-        if ARGV[2] ~= '' and ARGV[2] .. fresh_until ~= variant then return nil, 0 end
+        local made_for = string.match(variant or '', '^(.+)' .. fresh_until .. '$') or '='  -- PLAIN
+        if ARGV[2] ~= '' and ARGV[2] ~= made_for then return nil, 0 end
         if ARGV[3] ~= '0' then
             fresh_until = math.min(fresh_until, (stored_at or math.floor(created / 1000)) + ARGV[3])
         end

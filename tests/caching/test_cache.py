@@ -187,7 +187,8 @@ def test_invalidation_during_an_outage_is_applied_afterwards(server, new_cache):
 
 def test_full_server_does_not_serve_a_replaced_value(server, new_cache):
     cache = new_cache(server)
-    cache.write_behind("k", "old")
+    cache.set("k", "old")
+    cache.write_behind("other", 1)
     with server.faults.out_of_memory():
         assert not cache.set("k", "new")
         assert cache.get("k", lambda: "new") == "new"

@@ -1,7 +1,12 @@
 """Single cases of what ``test_model.py`` generates, and those that need concurrency."""
 
 import asyncio
+import collections
 import datetime
+import enum
+import functools
+import importlib
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -9,7 +14,15 @@ from contextlib import ExitStack
 import pytest
 import valkey
 
-from pyredis.caching import AsyncCache, Cache, UnavailableError, cached, scripts, write_queue
+from pyredis.caching import (
+    DELETED,
+    AsyncCache,
+    Cache,
+    UnavailableError,
+    cached,
+    scripts,
+    write_queue,
+)
 from tests.caching.helpers import after_script, broken, counter, eventually
 
 
@@ -31,6 +44,65 @@ def test_a_time_zone_without_a_repr_is_told_apart_by_its_offset(manual):
     hour = cached(cache, name="hour")(lambda time: time.hour)
     times = [datetime.datetime(2000, 1, 1, hours, tzinfo=Zone(hours)) for hours in (1, 1, 2)]
     assert (list(map(hour, times)), cache.stats["loads"]) == ([1, 1, 2], 2)
+
+
+def test_classes_of_one_name_are_told_apart_by_their_fields_and_members(manual):
+    text = cached(manual()[0], name="text")(lambda argument: repr(argument))
+    rows = [collections.namedtuple("Row", field)("x") for field in ("name", "city")]
+    sizes = [enum.Enum("Size", names)(1) for names in ("SMALL LARGE", "TINY SMALL LARGE")]
+    assert list(map(text, rows + sizes)) == list(map(repr, rows + sizes))
+
+
+class Product(enum.StrEnum):
+    TEA = "tea"
+
+
+class Size(enum.IntEnum):
+    SMALL = 1
+
+
+@pytest.mark.parametrize("twins", [(Product.TEA, "tea"), ([Size.SMALL], [1])])
+@pytest.mark.parametrize("step", [1, -1])
+def test_an_enum_shares_the_entry_of_its_equal_value_but_not_the_result(manual, twins, step):
+    (first, second), load = twins[::step], counter()
+    text = cached(manual()[0], name="text")(lambda argument: (repr(argument), load()))
+    assert text(first) == text(first) == (repr(first), 1)
+    text.invalidate(second)
+    assert (text(first), text(second)) == ((repr(first), 2), (repr(second), 3))
+
+
+def times(factor):
+    return lambda function: functools.wraps(function)(lambda number: factor * function(number))
+
+
+def same(number):
+    return number
+
+
+@pytest.mark.parametrize("other", [same, times(3)(same), functools.cache(times(3)(same))])
+def test_a_second_function_with_the_same_default_name_is_refused(manual, other):
+    cache, _ = manual()
+    assert [cached(cache)(times(2)(same))(1) for _ in range(2)] == [2, 2]
+    with pytest.raises(TypeError, match=r"same is also the name of another .* pass name="):
+        cached(cache)(other)
+
+
+def test_a_module_may_be_reloaded_but_not_use_a_name_twice(manual, tmp_path, monkeypatch):
+    path = tmp_path / "reloaded.py"
+    path.write_text("")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("reloaded")
+    definition = "@decorate\ndef _(): pass\n"
+    try:
+        module.decorate = cached(manual()[0])
+        for source in (definition, "\n" + definition):
+            path.write_text(source)
+            importlib.reload(module)
+        path.write_text(2 * definition)
+        with pytest.raises(TypeError, match="pass name="):
+            importlib.reload(module)
+    finally:
+        del sys.modules["reloaded"]
 
 
 def test_the_second_tier_heeds_variants_and_tags(server):
@@ -147,6 +219,49 @@ def test_a_direct_write_wins_against_an_older_one_that_is_being_applied(manual):
     cache.write_behind("k", 1)
     cache.drain(save)
     assert (rows["k"], cache.get("k", broken)) == (2, 2)
+
+
+def test_a_full_server_still_supplies_its_queued_writes(server, new_cache):
+    cache, client = new_cache(server, ttl=1), server.client()
+    for key in "ab":
+        cache.write_behind(key, "new")
+    server.time.advance(seconds=2)
+    client.config_set("maxmemory", 1)
+    assert cache.get("a", lambda: "old") == "new"
+    assert cache.get_many(["a", "b"], broken) == {"a": "new", "b": "new"}
+    assert cache.stats["bypassed"] == 3
+
+
+def test_who_waited_for_a_value_that_is_not_cached_gets_the_queued_write(server):
+    client, waiting = server.client(), []
+    options = {"negative_ttl": 0, "timeout": 60}
+    with (
+        Cache(client, **options) as first,
+        Cache(server.client(), **options) as second,
+        ThreadPoolExecutor() as pool,
+    ):
+
+        def start_second(_):
+            waiting.append(pool.submit(second.get, "k", lambda: "old"))
+            eventually(lambda: second.stats["misses"])
+
+        first.write_behind("k", DELETED)
+        after_script(client, scripts.READ, start_second)
+        assert (first.get("k", broken), waiting[0].result()) == (None, None)
+
+
+def test_a_writer_that_reads_its_key_gets_the_queued_write(manual):
+    (cache, _), seen = manual(), []
+    cache.write_behind("k", 1)
+    cache.write_through("k", 2, lambda key, _: seen.append(cache.get(key, lambda: 0)))
+    assert seen == [1]
+
+
+def test_stale_values_replace_the_end_of_a_wait_for_many(server, manual):
+    (cache, _), (other, _) = manual(stale_if_error=50), manual(stale_if_error=50, wait=0)
+    cache.set("k", "stale")
+    server.time.advance(seconds=101)
+    assert cache.get("k", lambda: [other.get_many(["k"], broken)], stale_on=()) == [{"k": "stale"}]
 
 
 def test_a_set_value_does_not_outlast_a_queued_write(manual):
