@@ -109,6 +109,7 @@ class Saver:
         self.covered = 0  # the value of ks.dirty that the last successful save covers
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
+        self.on_saved: list[Callable[[], None]] = []  # after each successful save, of any kind
         self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
         self.before_snapshot: list[Callable[[], None]] = []  # they may run in the child process
         self.reset_stats()
@@ -483,6 +484,8 @@ class Saver:
         self.last_save_s = self.now_s
         self._saved_ms = self.engine.monotonic_ms
         self._set_status(ok=True)
+        for job in self.on_saved:
+            job()
 
     # Refusing writes
 

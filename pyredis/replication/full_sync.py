@@ -147,6 +147,8 @@ class SnapshotReceiver:
         replication.own_writes.found = saved.is_present and not saved.is_valid
         primary.ensure_backlog()
         primary.force_select()
+        if self.snapshot is not None and not self.snapshot.direct:
+            replication.guard.origin.on_snapshot_kept()
         replication.open_stream()
         replication.hooks.on_snapshot(dataset.aux)
         self._engine.data_replaced()

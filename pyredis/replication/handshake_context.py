@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from pyredis.replication.guard.give_back import GIVES_BACK, HAS_YOUR_KEYS
 from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.incoming_snapshot import loads_directly
 
@@ -68,11 +67,7 @@ class ServerHandshakeContext:
         replication = self._replication
         if replication.address is None:  # We take our data back; a diskless snapshot would wait.
             return ["psync2"]
-        if not self._config.startup_guard:
-            return ["eof", "psync2"]
-        has_keys = any(db.data for db in replication.engine.ks.dbs)
-        claim = [HAS_YOUR_KEYS] if has_keys and replication.guard.has_data_from_primary() else []
-        return ["eof", "psync2", GIVES_BACK, *claim]
+        return ["eof", "psync2", *replication.guard.origin.capabilities()]
 
     def psync_request(self) -> tuple[str, int]:
         """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.

@@ -61,6 +61,12 @@ class PieceWanted(NamedTuple):
     """The primary asks for the next piece of our snapshot. The caller calls ``give_back``."""
 
 
+class SetAsideWanted(NamedTuple):
+    """The primary, which has this ID, has lost our data and goes on without it."""
+
+    replid: str
+
+
 class FailoverRefused(NamedTuple):
     """The target of a FAILOVER has not taken over. ``Failed`` follows."""
 
@@ -81,6 +87,7 @@ Effect = (
     | SnapshotEnd
     | Stream
     | PieceWanted
+    | SetAsideWanted
     | FailoverRefused
     | Failed
     | Log

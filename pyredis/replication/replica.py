@@ -16,7 +16,8 @@
    the older SYNC, which has no offsets or acknowledgements.
 4. If the primary cannot continue at that offset, it sends a snapshot first (``transfer.py``). While
    the replica loads the snapshot it does not read the link, so the stream waits on the primary.
-5. A primary that has lost its data asks for the replica's instead (``guard/give_back.py``).
+5. A primary that has lost its data asks for the replica's instead (``guard/give_back.py``). If it
+   is too late for that, it asks the replica to save its data first (``guard/set_aside.py``).
 
 Each method returns *outcomes*, which the caller (``role.py``) carries out. For ``Connect``,
 ``Send`` and ``Close``, it uses the socket. After ``SnapshotEnd`` it loads the snapshot, and calls
@@ -58,6 +59,7 @@ from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.guard.give_back import REQUEST
+from pyredis.replication.guard.set_aside import SET_ASIDE
 from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.outcomes import (
     Continue,
@@ -66,6 +68,7 @@ from pyredis.replication.outcomes import (
     FullSync,
     Outcome,
     PieceWanted,
+    SetAsideWanted,
     SnapshotEnd,
     SnapshotStart,
     Stream,
@@ -603,6 +606,9 @@ class Replica:
             self._on_continue(now_ms, line)
         elif line == b"+" + REQUEST:
             self._out.append(PieceWanted())
+        elif line.startswith(b"-" + SET_ASIDE):
+            self._abort_attempt("notice", "The primary does not know this replica's data.")
+            self._out.append(SetAsideWanted(_text(line.partition(b" ")[2])))
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))

@@ -12,6 +12,7 @@ from pyredis.replication.guard.guard import DOUBT_MS, HOLD_MS, RETRIES_MS, YOUNG
 from tests.support.group import Group, Member
 
 RECORD = "replication-6379.json"
+DISCARDED = "discarded-6379.rdb"
 RECOVERY_MS = 4500  # a reconnection, the wait for other offers, the request, and a reconnection
 LIKE_REDIS = {"startup_guard": "no"}  # Such a replica neither offers nor sends its data.
 LOSSES = ("empty", "old snapshot", "folder")
@@ -65,6 +66,17 @@ def recover(group: Group, digest: bytes, limit_ms: int = RECOVERY_MS) -> None:
     assert {each.digest() for each in group.members if each.up} == {digest}
 
 
+def discarded(member: Member) -> bytes | None:
+    """Return the digest of the data that a server has set aside, or None if there is no file."""
+    if (data := member.disk.files().get(DISCARDED)) is None:
+        return None
+    reader = Group().add("reader")
+    reader.kill()
+    reader.disk.restore({"dump.rdb": data})
+    reader.boot()
+    return reader.digest()
+
+
 # The data comes back
 
 
@@ -76,6 +88,7 @@ def test_the_primary_takes_its_data_back(loss: str, replicas: int) -> None:
     crash(primary, loss)
     recover(group, digest)
     assert primary.info("stats")["sync_full"] == "0"
+    assert not any(map(discarded, group.members))
     assert primary("SET", "k", 2) == b"OK"
     recover(group, primary.digest())
 
@@ -108,6 +121,43 @@ def test_the_replica_with_the_most_is_copied(loss: str) -> None:
     digest = primary.digest()
     crash(primary, loss)
     recover(group, digest)
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize("settings", [{}, LIKE_REDIS])
+def test_keys_come_back_that_a_replica_has_got_only_in_its_first_sync(
+    loss: str, settings: dict[str, str]
+) -> None:
+    group, primary, _ = group_of(0)
+    digest = fill(primary, loss)
+    group.add("replica", replicaof=(primary.host, primary.port), **settings)
+    group.wait_for_links()
+    assert primary.position[1] == 0
+    crash(primary, "empty" if settings else loss)
+    recover(group, digest)
+
+
+def test_functions_come_back_although_there_are_no_keys() -> None:
+    group, primary, _ = group_of(1)
+    primary(
+        "FUNCTION", "LOAD", "#!lua name=a\nredis.register_function('f', function() return 7 end)"
+    )
+    crash(primary, "folder")
+    group.wait_for_links(RECOVERY_MS)
+    assert primary("FCALL", "f", 0) == 7
+
+
+def test_a_cache_that_restarts_as_a_whole_does_not_revive_the_keys_of_its_first_sync() -> None:
+    group, primary, _ = group_of(1)
+    primary("SET", "k", 1)
+    replica = group.add("replica", replicaof=(primary.host, primary.port))
+    group.wait_for_links()
+    primary("DEL", "k")
+    replica.kill()
+    crash(primary)
+    replica.boot()
+    group.wait_for_links(RECOVERY_MS)
+    assert primary("DBSIZE") == replica("DBSIZE") == 0
 
 
 def test_a_primary_without_persistence_keeps_no_snapshot_of_the_copy() -> None:
@@ -333,6 +383,96 @@ def test_a_late_replica_does_not_outweigh_a_write_that_another_one_has() -> None
     assert late("GET", "k") == b"2"
 
 
+# The data that has to yield is set aside
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+@pytest.mark.parametrize("is_in_time", [True, False])
+def test_the_side_that_yields_keeps_its_data_in_a_file(loss: str, is_in_time: bool) -> None:
+    group, primary, (replica,) = group_of(1)
+    before = fill(primary, loss)
+    group.refusing.add(primary.name)
+    crash(primary, loss)
+    group.wait(HOLD_MS)
+    primary("SET", "k", 2)
+    after = primary.digest()
+    group.wait(0 if is_in_time else YOUNG_MS)
+    group.refusing.clear()
+    group.wait_for_links(RECOVERY_MS)
+    found = discarded(primary), discarded(replica), replica.digest()
+    assert found == ((after, None, before) if is_in_time else (None, before, after))
+    assert (primary if is_in_time else replica).logged(DISCARDED)
+
+
+@pytest.mark.parametrize("loss", LOSSES)
+def test_a_late_replica_sets_aside_only_what_the_copied_one_has_lacked(loss: str) -> None:
+    group, primary, (behind, copied, ahead) = group_of(3, save="60 1")
+    fill(primary, loss)
+    for replica in (behind, copied):
+        group.wire(replica, primary).held = True
+        primary("INCR", "k")
+    digest = primary.digest()
+    for replica in (behind, ahead):
+        replica.batch(replica.node.persist_before_exit)
+        replica.kill()
+    crash(primary, loss)
+    group.wait_for_links(HOLD_MS + RECOVERY_MS)
+    behind.boot()
+    ahead.boot()
+    group.wait_for_links(RECOVERY_MS)
+    assert (discarded(behind), discarded(ahead)) == (None, digest)
+
+
+def test_the_end_of_a_chain_sets_aside_what_all_servers_above_it_have_lost() -> None:
+    group, primary, (middle,) = group_of(1)
+    last = group.add("last", replicaof=(middle.host, middle.port))
+    group.wait_for_links()
+    digest = fill(primary)
+    middle.kill()
+    crash(primary, "folder")
+    crash(middle, "folder")
+    group.wait_for_links(RECOVERY_MS)
+    assert discarded(last) == digest
+
+
+@pytest.mark.parametrize("event", ["new address", "old backlog", "restart of the primary"])
+def test_an_ordinary_full_sync_sets_nothing_aside(event: str) -> None:
+    group = Group()
+    primary = group.add("primary", appendonly="yes", repl_backlog_ttl=1)
+    replica = group.add("replica", appendonly="yes", replicaof=(primary.host, primary.port))
+    group.wait_for_links()
+    digest = fill(primary)
+    group.wait(200)
+    replica.kill()
+    if event == "new address":
+        replica.host = "10.0.0.9"
+    elif event == "old backlog":
+        group.wait(3000)
+    else:
+        crash(primary)
+    replica.boot()
+    recover(group, digest)
+    assert discarded(replica) is None
+
+
+@pytest.mark.parametrize("obstacle", ["full disk", "rdb-del-sync-files"])
+def test_a_replica_that_can_set_nothing_aside_still_synchronizes(obstacle: str) -> None:
+    group, primary, (replica,) = group_of(1, repl_diskless_load="swapdb")
+    fill(primary)
+    if obstacle == "full disk":
+        replica.disk.room_bytes = 0
+    else:
+        replica("CONFIG", "SET", obstacle, "yes")
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    primary("SET", "k", 2)
+    group.wait(YOUNG_MS)
+    group.refusing.clear()
+    recover(group, primary.digest())
+    assert discarded(replica) is None
+    assert replica.logged("cannot be kept")
+
+
 # Copies that fail
 
 
@@ -343,6 +483,17 @@ def test_an_interrupted_copy_is_repeated() -> None:
     group.cut(replica, primary)
     del replica.children.read_stream, replica.children.watch_stream
     assert is_loading(primary("GET", "k"))
+    recover(group, digest)
+
+
+def test_a_replica_that_dies_during_the_copy_is_copied_when_it_returns() -> None:
+    group, primary, (replica,) = group_of(1, save="60 1")
+    digest = fill(primary)
+    replica("SAVE")
+    stall_the_copy(primary, replica)
+    replica.kill()
+    group.wait(RETRIES_MS + 1000)
+    replica.boot()
     recover(group, digest)
 
 
@@ -359,7 +510,7 @@ def test_a_silent_sender_is_given_up() -> None:
 @pytest.mark.parametrize("cause", ["no route", "full disk"])
 def test_a_copy_that_keeps_failing_protects_the_replica_for_a_limited_time(cause: str) -> None:
     group, primary, (replica,) = group_of(1, **(LIKE_REDIS if cause == "no route" else {}))
-    fill(primary)
+    digest = fill(primary)
     group.refusing.add(replica.name)
     primary.settings["save"] = "60 1"
     primary.disk.room_bytes = 0 if cause == "full disk" else None
@@ -369,6 +520,7 @@ def test_a_copy_that_keeps_failing_protects_the_replica_for_a_limited_time(cause
     assert is_loading(primary("GET", "k"))
     group.wait_for_links(RECOVERY_MS)
     assert primary.logged("startup-guard gives up")
+    assert discarded(replica) == (digest if cause == "full disk" else None)
 
 
 @pytest.mark.parametrize("command", ["CONFIG SET startup-guard no", "REPLICAOF 10.9.9.9 6379"])
@@ -414,10 +566,26 @@ def test_a_restored_backup_replaces_the_data_of_the_replicas(save: bool) -> None
     recover(group, digest)
 
 
-def test_an_orderly_exit_without_a_snapshot_loses_nothing() -> None:
+def test_a_backup_that_is_put_in_place_before_shutdown_nosave_is_restored_too() -> None:
     group, primary, _ = group_of(1)
+    primary.client.pipeline("SET k backup", "SAVE")
+    backup, digest = primary.disk.files()["dump.rdb"], primary.digest()
+    primary.restart(save="60 1")
+    group.wait_for_links()
+    fill(primary, "old snapshot")
+    primary.disk.overwrite("dump.rdb", backup)
+    primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
+    crash(primary)
+    recover(group, digest)
+
+
+@pytest.mark.parametrize("save", ["", "60 1"])
+def test_an_orderly_exit_without_a_snapshot_loses_nothing(save: str) -> None:
+    group, primary, _ = group_of(1)
+    primary.restart(save=save)
+    group.wait_for_links()
     digest = fill(primary, "old snapshot")
-    primary.batch(primary.node.persist_before_exit)
+    primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
     crash(primary)
     recover(group, digest)
 

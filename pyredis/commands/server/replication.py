@@ -18,7 +18,7 @@ from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.replication.attached_replica import AttachedReplica
-from pyredis.replication.guard.give_back import GIVES_BACK, HAS_YOUR_KEYS
+from pyredis.replication.guard.give_back import OFFERS
 
 command = CommandGroup("server")
 
@@ -201,7 +201,7 @@ def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> 
             replica.announced_host = _announced_host(value)
         case b"capa":
             replica.capabilities |= {_text(value).lower()} & _CAPABILITIES
-            replica.offers |= {_text(value).lower()} & {GIVES_BACK, HAS_YOUR_KEYS}
+            replica.offers |= {_text(value).lower()} & OFFERS
         case b"rdb-only":
             replica.rdb_only = integer_in(value, 0, 1) == 1
         case b"rdb-filter-only":

@@ -28,6 +28,11 @@ GIVES_BACK: Final = "gives-back"
 HAS_YOUR_KEYS: Final = "has-your-keys"
 """The capability by which a replica says that it has keys, and got them from this address."""
 
+GIVES_NOTHING: Final = "gives-nothing"
+"""The capability of a replica whose data is outdated, or is in a file already (``origin.py``)."""
+
+OFFERS: Final = frozenset((GIVES_BACK, HAS_YOUR_KEYS, GIVES_NOTHING))
+
 REQUEST: Final = b"GIVEBACK"
 
 

@@ -1,10 +1,11 @@
 """The guard's decisions: whether a restarted primary has lost data, and who has that data.
 
 **When.** The guard is *open* after a primary has started empty, or with a snapshot that ends before
-the stream in its record (``record.py``). So it is with an AOF that had stopped. It stays closed
-if the primary has any other AOF, or a snapshot that an operator has put there. It closes when the
-data is back. It also closes once clients have written, and either a replica has synchronized or
-``YOUNG_MS`` have passed. Until then, a copy discards those writes, as a failover would.
+the stream in its record (``record.py``). It stays closed if the primary has its AOF, or a snapshot
+that an operator has put there. It closes when the data is back. It also closes once clients have
+written, and either a replica has synchronized or ``YOUNG_MS`` have passed. Until then, a copy
+discards those writes, as a failover would. Afterwards, a replica's data is discarded instead.
+Either side saves what it gives up to a file (``set_aside.py``).
 
 **Who.** A replica's PSYNC is an *offer* in two cases:
 
@@ -26,15 +27,16 @@ start. INFO shows ``holding`` then too, upon which Sentinel's ``best-copy`` prom
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.base.timers import NEVER
 from pyredis.engine.gates import GateOrder, flags_of
 from pyredis.protocol.resp import Error, Reply
-from pyredis.replication.guard.give_back import GIVES_BACK, HAS_YOUR_KEYS
+from pyredis.replication.guard.give_back import GIVES_BACK, GIVES_NOTHING, HAS_YOUR_KEYS
+from pyredis.replication.guard.origin import Origin
 from pyredis.replication.guard.record import Record, RecordFile
-from pyredis.replication.history import NO_OFFSET, NO_REPLID
+from pyredis.replication.guard.set_aside import SET_ASIDE, set_aside
+from pyredis.replication.history import NO_OFFSET, NO_REPLID, Refusal
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -82,10 +84,14 @@ class StartupGuard:
         self._config = engine.config
         self._aof = aof
         self._file = RecordFile(replication.saver)
+        self.origin = Origin(replication, self._file)
+        self._owns_snapshot = False  # A server that starts with save points has locked the file.
+        self._own_stamp = 0  # of the snapshot that we have last loaded or saved
         self._seen_ms: dict[str, int] = {}  # by replica: when it was last attached
         self._has_warned = False  # that persistence is off
 
         # The start
+        self._may_have_lost = False
         self._is_open = False
         self._started_ms = 0
         self._started_empty = False
@@ -102,6 +108,7 @@ class StartupGuard:
         self._doubts_until_ms = 0  # a replica without an offer is being refused
         self._retries_at_ms = 0  # the earliest time for the next copy
         self._gives_up_ms = NEVER  # set by the first failure of a copy
+        self._dirty_set_aside = 0  # the writes up to this count are in a file
 
     # The start and the exit
 
@@ -109,13 +116,19 @@ class StartupGuard:
         """Open the guard if this is a primary whose files may lack data. Call it after loading."""
         engine, history = self._engine, self._replication.history
         self._file.load()
+        self.origin.start()
+        self._owns_snapshot = bool(self._config.save)
+        self._note_snapshot()
+        self._replication.saver.on_saved.append(self._note_snapshot)
+        self._config.subscribe(("dir", "dbfilename"), self._note_snapshot)
         engine.cron_jobs.append(self._cron)
         self._aof.on_state_change.append(self._on_aof_change)
         self._started_ms, self._dirty_at_start = engine.monotonic_ms, engine.ks.dirty
         self._started_empty = not any(db.data for db in engine.ks.dbs)
         self._before = self._file.record
         self._loaded = history.replid2, history.second_offset - 1
-        self._is_open = engine.role == "master" and self._may_lack_data()
+        self._may_have_lost = self._may_lack_data()
+        self._is_open = engine.role == "master" and self._may_have_lost
         if self._is_active() and self._before.replicas:
             self._hold(HOLD_MS)
             engine.log("warning", f"After this restart, startup-guard {EXPLANATIONS['waiting']}.")
@@ -129,7 +142,7 @@ class StartupGuard:
             has_writes = bool(before.replid) and aof.current_bytes > aof.base_bytes
             return self._started_empty and not has_writes and aof.files.manifest.base_seq <= 1
         if before.exit_offset != NO_OFFSET:
-            is_restored = self._stamp() not in (0, before.exit_stamp)
+            is_restored = self._file.snapshot_stamp() not in (0, before.exit_stamp)
             if is_restored or before.progress(*self._loaded) >= before.exit_offset:
                 return False
         return self._started_empty or bool(before.replid)
@@ -146,14 +159,14 @@ class StartupGuard:
         if record.replid:
             is_ours = record.replid == self._replication.history.replid
             end = self._replication.history.offset if is_ours else NEVER
-            self._file.save(record._replace(exit_offset=end, exit_stamp=self._stamp()))
+            # A backup may be in place already, before SHUTDOWN NOSAVE. But an unlocked
+            # file may be a neighbor's, and a child may have replaced it a moment ago.
+            if not self._owns_snapshot or self._replication.saver.running is not None:
+                self._note_snapshot()
+            self._file.save(record._replace(exit_offset=end, exit_stamp=self._own_stamp))
 
-    def _stamp(self) -> int:
-        """Return the stamp of the snapshot file; 0 if there is none."""
-        if (disk := self._replication.saver.disk) is not None:
-            with suppress(OSError):
-                return disk.stamp(self._config.dbfilename)
-        return 0
+    def _note_snapshot(self) -> None:
+        self._own_stamp = self._file.snapshot_stamp()
 
     # The state
 
@@ -220,6 +233,7 @@ class StartupGuard:
             engine.log("warning", "startup-guard gives up. Replicas will lose their newer data.")
             self.close()
         elif not self._is_holding():
+            self._gives_up_ms = NEVER  # The replica is gone, and may return in a better state.
             engine.set_gate(GateOrder.GUARD, self._refuse_client, wanted=False)
             replicas = replication.primary.replicas.values()
             self._synced.update(each.name for each in replicas if each.port and each.online)
@@ -248,6 +262,7 @@ class StartupGuard:
             self._advance()
         if not self._is_active():
             self._warn_of_loss(replid, offset)
+            self._answer_late(replica, replid, offset)
             return None
         if replica.port:  # A tool that fetches a snapshot has no listening port.
             self._hear(replica, replid, offset)
@@ -257,32 +272,55 @@ class StartupGuard:
                 f"This node has lost data in a restart, and copies it back from {replica.name}. "
                 "To discard that data instead, start this node with startup-guard no.",
             )
+            if self._has_writes() and self._dirty_set_aside != self._engine.ks.dirty:
+                self._dirty_set_aside = self._engine.ks.dirty
+                set_aside(self._replication.saver, "The data with the writes since the restart")
             return self._replication.take_back.begin(replica)
         if self._is_holding() or self._is_doubtful(replica, replid, offset):
             raise self._refusal("NOMASTERLINK")
         return None
 
+    def _answer_late(self, replica: AttachedReplica, replid: str, offset: int) -> None:
+        """Raise the Error that has a replica save its data, if that would have been an offer."""
+        if GIVES_BACK not in replica.offers or replica.name in self._synced:
+            return
+        is_guarded = self._config.startup_guard and self._may_have_lost
+        if is_guarded and self._has_more(replica, replid, offset):
+            self._engine.log(
+                "warning", f"Asking {replica.name} to save data that we may have lost."
+            )
+            raise Error(b"%b %b" % (SET_ASIDE, self._replication.history.replid.encode()))
+        self._synced.add(replica.name)
+
     def _hear(self, replica: AttachedReplica, replid: str, offset: int) -> None:
         """Count a replica, and keep its offer if it makes one."""
         self._heard.add(replica.name)
-        progress = self._before.progress(replid, offset)
-        if progress != NO_OFFSET:
-            has_more = progress > max(0, self._before.progress(*self._loaded))
-        else:
-            has_more = HAS_YOUR_KEYS in replica.offers and self._is_unknown(replica, replid, offset)
-        if not has_more:
+        if not self._has_more(replica, replid, offset):
             self._offers.pop(replica.name, None)
             return
         if not self._is_holding():
             self._hold(OTHERS_MS)
             self._replication.primary.disconnect_all()  # They must not confirm writes any more.
+        progress = self._before.progress(replid, offset)
         self._offers[replica.name] = Offer(progress, offset, self._engine.monotonic_ms)
 
-    def _is_unknown(self, replica: AttachedReplica, replid: str, offset: int) -> bool:
-        """Return whether we have started empty, and cannot account for what a replica has."""
-        is_behind = replid == self._loaded[0] and offset <= self._loaded[1]
-        is_ours = replid == self._replication.history.replid or replica.name in self._synced
-        return self._started_empty and not is_behind and not is_ours
+    def _has_more(self, replica: AttachedReplica, replid: str, offset: int) -> bool:
+        """Return whether a replica has data that we have lost."""
+        if GIVES_NOTHING in replica.offers or self._is_in_history(replid, offset):
+            return False
+        # Even at offset 0 it may have keys: those of its full sync.
+        if (progress := self._before.progress(replid, offset)) != NO_OFFSET:
+            return progress > self._before.progress(*self._loaded)
+        return HAS_YOUR_KEYS in replica.offers and self._is_unknown(replica)
+
+    def _is_in_history(self, replid: str, offset: int) -> bool:
+        """Return whether that is an earlier state of our own data, or the present one."""
+        refusal = self._replication.history.why_no_partial_resync(None, replid, offset + 1)
+        return refusal is Refusal.NOT_IN_BACKLOG
+
+    def _is_unknown(self, replica: AttachedReplica) -> bool:
+        """Return whether we have started empty, and have not served this replica since."""
+        return self._started_empty and replica.name not in self._synced
 
     def _is_chosen(self, replica: AttachedReplica) -> bool:
         """Return whether the time has come to copy, and this replica's offer is the best."""
@@ -295,14 +333,14 @@ class StartupGuard:
     def _is_doubtful(self, replica: AttachedReplica, replid: str, offset: int) -> bool:
         """Return whether to refuse a replica that cannot tell us where its data is from."""
         until_ms = self._started_ms + DOUBT_MS
-        if GIVES_BACK in replica.offers or not replica.port:
+        if replica.offers or not replica.port:
             return False
         # One that has restarted from its AOF has keys, but no replication ID.
         may_have_keys = self._before.replicas if replid == "?" else offset > 0
         is_recorded = self._before.progress(replid, offset) != NO_OFFSET
         if not may_have_keys or is_recorded or self._engine.monotonic_ms >= until_ms:
             return False
-        if not self._is_unknown(replica, replid, offset):
+        if self._is_in_history(replid, offset) or not self._is_unknown(replica):
             return False
         self._doubts_until_ms = until_ms
         return True
@@ -311,7 +349,10 @@ class StartupGuard:
 
     def on_taken_back(self) -> None:
         """Serve again, since the data is back."""
-        engine = self._engine
+        engine, history = self._engine, self._replication.history
+        self._loaded = history.replid2, history.second_offset - 1
+        self._note_snapshot()
+        self._synced |= self._heard  # None of them has more.
         engine.log("warning", "The data is back, and this node serves again.")
         if has_writes := self._has_writes():
             engine.log("warning", "The writes since the start are lost. Disconnecting all clients.")
@@ -361,19 +402,11 @@ class StartupGuard:
                 "prevent this.",
             )
 
-    def has_data_from_primary(self) -> bool:
-        """Return whether this replica's data has come from the address that it follows."""
-        return self._file.record.primary == self._primary_name()
-
-    def _primary_name(self) -> str:
-        host, port = self._replication.address or ("", 0)
-        return f"{host}:{port}"
-
     def on_stream_opened(self) -> None:
         """Record where this replica's data has come from."""
         self._seen_ms.clear()
-        if self._config.startup_guard:
-            self._file.save(Record(primary=self._primary_name()))
+        self._note_snapshot()  # A full sync replaces it.
+        self.origin.record()
 
     def _update_record(self) -> None:
         replication, now_ms = self._replication, self._engine.monotonic_ms
@@ -382,7 +415,7 @@ class StartupGuard:
             self._file.save(Record())
         elif replication.address is not None:
             if replication.link_up:  # The guard may have been switched on since then.
-                self.on_stream_opened()
+                self.origin.record()
         elif self._is_open and self._before.replid and not self._synced and not primary.replicas:
             # The next start must know of the loss too, but need not wait for the same replicas.
             replicas = self._before.replicas if self._is_holding() else ""
@@ -394,6 +427,11 @@ class StartupGuard:
             seen = {each.name: now_ms for each in primary.replicas.values() if each.port}
             lately = {name: ms for name, ms in self._seen_ms.items() if now_ms - ms <= YOUNG_MS}
             self._seen_ms = lately | seen
-            fork = history.replid2, history.second_offset - 1
-            names, aof_end = " ".join(sorted(self._seen_ms)), self._aof.stopped_at
-            self._file.save(Record("", names, history.replid, *fork, aof_end=aof_end))
+            record = Record(
+                replicas=" ".join(sorted(self._seen_ms)),
+                replid=history.replid,
+                replid2=history.replid2,
+                fork_offset=history.second_offset - 1,
+                aof_end=self._aof.stopped_at,
+            )
+            self._file.save(record)

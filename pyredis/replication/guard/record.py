@@ -6,7 +6,7 @@ It is a small JSON file in ``dir``. Its name has the port, since servers may sha
 from __future__ import annotations
 
 import json
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.persistence.store import StoreError, store
@@ -23,6 +23,8 @@ class Record(NamedTuple):
 
     # Of a replica
     primary: str = ""  # the address from which its data has come
+    primary_replid: str = ""  # and the stream
+    sync_stamp: int = 0  # the ``Disk.stamp`` of the snapshot that its last full sync has left
 
     # Of a primary
     replicas: str = ""  # the addresses of those that it has had lately, with spaces between
@@ -64,6 +66,13 @@ class RecordFile:
             engine.log("warning", f"startup-guard: ignoring {self._name}: {error}")
         else:
             self.record = record
+
+    def snapshot_stamp(self) -> int:
+        """Return the stamp of the snapshot file; 0 if there is none."""
+        if (disk := self._saver.disk) is not None:
+            with suppress(OSError):
+                return disk.stamp(self._saver.engine.config.dbfilename)
+        return 0
 
     def save(self, record: Record) -> None:
         """Make ``record`` durable, if it differs from the last one."""
