@@ -56,7 +56,7 @@ def snapshot_age(disk: Disk, name: str, sizes: Mapping[str, int]) -> Age:
         aof_s = max(map(disk.modified_s, sizes), default=0)
         is_later_file = disk.modified_s(name) > aof_s
         is_moved_in = disk.placed_s(name) > max(map(disk.placed_s, sizes), default=0) + _AT_ONCE_S
-        is_first_data = (is_later_file or is_moved_in) and _is_blank(disk, sizes)
+        is_first_data = bool(aux) and (is_later_file or is_moved_in) and _is_blank(disk, sizes)
     except OSError:
         return Age.OLDER
     found = aux.get(MARK_FIELD.encode(), b"").decode("ascii", "replace")
