@@ -141,6 +141,14 @@ def _canonical_number(number: float | decimal.Decimal) -> str:
     return repr(precise.normalize(exact))
 
 
+def _instant(value: datetime.datetime) -> str:
+    """Return one text for an instant in all time zones."""
+    try:
+        return repr(value.astimezone(datetime.UTC))
+    except OverflowError:  # ``datetime.min`` or ``max``, as the open end of a range
+        return f"instant({value - datetime.datetime.min.replace(tzinfo=datetime.UTC)!r})"
+
+
 def _exact_time(value: datetime.datetime) -> str:
     """Return a text for a time with its zone, also if the zone's repr has only an address."""
     text = repr((value, value.utcoffset()))
@@ -163,7 +171,7 @@ def _text(value: Any, *, is_exact: bool) -> str:
             return f"={value!r}"
         return repr(value) if kind is int else _canonical_number(value)
     if kind is datetime.datetime and value.utcoffset() is not None:
-        return _exact_time(value) if is_exact else repr(value.astimezone(datetime.UTC))
+        return _exact_time(value) if is_exact else _instant(value)
     if kind in _TIMES and not _ADDRESS_IN_REPR.search(repr(value)):
         return repr(value)
     if isinstance(value, type):

@@ -6,6 +6,7 @@ cache has confirmed.
 """
 
 import datetime
+import http
 import random
 import threading
 from contextlib import suppress
@@ -23,6 +24,8 @@ EQUAL_ARGUMENTS = [
     [NOON, NOON.astimezone(datetime.timezone(datetime.timedelta(hours=13)))],
     [{"a": 1, "b": 2}, {"b": 2, "a": 1}],
     [[{1}], [frozenset([1])], [{1.0}]],
+    ["GET", http.HTTPMethod.GET],
+    [200, http.HTTPStatus.OK, 200.0],
 ]
 ROWS = ["a", "b"]
 FAILURE = "ERR injected failure"

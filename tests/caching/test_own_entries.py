@@ -132,6 +132,8 @@ def test_equal_arguments_have_one_key():
         [(1, {2: 3}), (1.0, {Decimal(2): 3.0})],
         [noon, noon.astimezone(datetime.timezone(datetime.timedelta(hours=2)))],
         [noon.replace(tzinfo=None)],
+        [datetime.datetime.min.replace(tzinfo=datetime.timezone.max)],
+        [datetime.datetime.max.replace(tzinfo=datetime.timezone.min)],
     ]
     assert [len(set(map(key, group))) for group in groups] == [1] * len(groups)
     assert len({key(group[0]) for group in groups}) == len(groups)
