@@ -302,5 +302,6 @@ def test_a_prediction_is_drawn_for_the_students_name(course: Open) -> None:
     assert drawn != default
     page.reload()
     assert page.inner_text("pre.lines") == drawn
-    assert "no answer" in grade(page)
+    assert "no answers" in grade(page)
+    grade(page, page.input_value("textarea").replace(" ?", " 999"))
     assert page.inner_text(".points") == "0 of 2 points"

@@ -150,7 +150,7 @@ def test_a_grade_holds_only_for_the_text_that_was_graded(page: Any) -> None:
 def test_an_unclear_answer_is_not_graded(page: Any) -> None:
     visit(page, "exercise/predict-lag")
     assert grade(page, "acknowledged 80\nlost about 30\n").startswith("Not graded.")
-    assert page.locator(".points").count() == 0
+    assert page.locator(".points, li.wrong").count() == 0
 
 
 def test_a_lesson_is_done_only_with_all_screens_and_its_task(page: Any) -> None:

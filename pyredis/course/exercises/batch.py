@@ -236,6 +236,7 @@ def as_csv(grades: Sequence[tuple[Submission, Grade]]) -> str:
 def _cell(text: str) -> str:
     """Keep a spreadsheet from running a student's text as a formula (CSV injection).
 
-    A semicolon starts a new cell for spreadsheets in many locales.
+    A semicolon starts a new cell for spreadsheets in many locales, and in some East Asian ones
+    the full-width signs begin a formula, too.
     """
-    return re.sub(r"""(^|;)(?=[\s"]*[=+\-@])""", r"\1'", printable(text))
+    return re.sub(r"""(^|;)(?=[\s"]*[=+\-@\uff1d\uff0b\uff0d\uff20])""", r"\1'", printable(text))

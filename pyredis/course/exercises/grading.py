@@ -270,6 +270,11 @@ def _mark_prediction(exercise: Predict, text: str, sheet: Sheet) -> Iterator[Non
     students, text = typed.split_student(text, sheet.filename)
     tasks = _tasks_of(exercise, students, sheet.filename)
     given = typed.values_of(text, sheet.filename, [each.name for each in exercise.question])
+    if not given:
+        raise typed.UnclearError(
+            f"{sheet.filename} has no answers. Write each in the place of the question mark, as in "
+            f"'{exercise.question[0].name} ANSWER'; what follows a # is a comment."
+        )
     readings = [_compare(task, given, sheet) for task in tasks]
     task, feedback = next((each for each in readings if all(each.right)), readings[0])
     if readings[0].right != readings[-1].right and any(each.message for each in feedback):

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 
 from pyredis.course.exercises import exports
-from pyredis.course.exercises.batch import FileGrader, result_of
+from pyredis.course.exercises.batch import FileGrader, as_csv, result_of
 from pyredis.course.exercises.exports import Student, Submission, read_export
-from pyredis.course.exercises.grading import grade
+from pyredis.course.exercises.grading import grade, not_graded
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.typed import is_same_student
 from pyredis.tools.lab import main
@@ -241,6 +241,20 @@ def test_a_mark_shows_a_spelling_that_is_not_the_platform_s():
     )
     assert own["message"] == "All predictions are right."
     assert other["message"] == "All predictions are right. This is the task of élève un."
+
+
+def test_answers_that_stand_in_the_comments_get_no_zero():
+    text = LAG.template().replace("(within 3)", "80", 1).replace("(within 3)", "30")
+    assert result_of(grade(LAG, text)) == "not graded"
+
+
+@pytest.mark.parametrize(
+    "name", ["=1", "+1", "-1", "@a", "\uff1d1", "\uff0b1", "\uff0d1", "\uff20a"]
+)
+def test_no_cell_is_a_formula(name):
+    table = as_csv([(Submission(Student(name), f"a;{name}"), not_graded(LAG, f" {name}"))])
+    (row,) = csv.DictReader(table.splitlines())
+    assert (row["student"], row["file"], row["message"][0]) == (f"'{name}", f"a;'{name}", "'")
 
 
 @pytest.mark.parametrize("name", DRAWN)

@@ -203,6 +203,7 @@ export class ExercisePage {
     const { file } = this.item;
     if (passed) update(this.item, { isDone: true });
     const isUnclear = grade.graded === false;
+    if (isUnclear) fill(this.checks); // A cross would call an answer wrong that may be right.
     const failure = isUnclear ? ["neutral", "Not graded."] : ["wrong", "Not passed."];
     const [look, outcome] = passed ? ["right", "Passed."] : failure;
     this.graded = { text, look, label: outcome, message };
