@@ -7,7 +7,7 @@ automatic failover then replaces the target. Two commands begin a handover:
 - ``SENTINEL FAILOVER name COORDINATED``, from Valkey, needs an election. If the primary refuses or
   times out, it stays the primary; if it dies, the failover continues as an automatic one.
 - ``SENTINEL FAILOVER name``, with the extension ``early-demotion``, needs no votes. If the handover
-  fails, the failover is forced, as in Redis.
+  fails, the failover is forced, as in Redis. The pause of writes lasts until that is done too.
 
 This module uses the attachment points, but acts only on those commands, so it is present whatever
 ``ha-extensions`` says.
@@ -38,6 +38,7 @@ class CoordinatedFailover(Extension):
     def __init__(self, group: Group) -> None:
         super().__init__(group)
         self._is_handing_over = False  # the primary may be executing our FAILOVER command
+        self._is_forcing = False  # the handover has failed, and our pause of writes goes on
         self._aborted_ms: int | None = None  # when we sent FAILOVER ABORT
         self._unaware: set[Peer] = set()  # the peers that have not acknowledged the new primary
 
@@ -48,12 +49,14 @@ class CoordinatedFailover(Extension):
 
     @property
     def is_eager(self) -> bool:
-        return self.is_running
+        return self.is_running or self._is_forcing
 
     def act(self, now_ms: int) -> int:
         group, attempt = self.group, self.group.failover
         if self.is_running and attempt.is_undecided:
             self._advance(now_ms)
+        if self._is_forcing and not attempt.is_undecided:
+            self._resume(now_ms)  # behind the SLAVEOF of ``early-demotion``
         if not self.is_running:
             return NEVER
         if attempt.state is State.RECONF_SLAVES:
@@ -92,11 +95,11 @@ class CoordinatedFailover(Extension):
         group, attempt = self.group, self.group.failover
         if transition is Transition.STARTED:  # ``early-demotion`` comes later, and may add to this
             attempt.is_handover = attempt.mode is Mode.COORDINATED
-        if not attempt.is_handover:
+        if not attempt.is_handover and not self._is_forcing:
             return
         if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
             monitoring.request_info(group, now_ms, group.target)
-        elif transition is Transition.PROMOTED:
+        elif transition is Transition.PROMOTED and attempt.is_handover:
             toolkit.switch_now(group, now_ms)
             self._unaware = set(toolkit.responsive_peers(group, now_ms))
             for peer in toolkit.responsive_peers(group, now_ms):
@@ -111,10 +114,10 @@ class CoordinatedFailover(Extension):
         group, old = self.group, self.group.failover.old_primary
         if self._is_handing_over and old is group.primary:
             old.link.request("FAILOVER", "ABORT")
-        self._is_handing_over = False
+        is_replaced = old is not group.primary and group.failover.is_handover
+        self._is_handing_over = self._is_forcing = False
         if old is None or not old.writes_paused:
             return
-        is_replaced = old is not group.primary
         if is_replaced:  # Its own FAILOVER command has made it a replica.
             old.transact(now_ms, *node_commands.KILL_CLIENTS)
         old.link.request("CLIENT", "UNPAUSE")
@@ -206,8 +209,10 @@ class CoordinatedFailover(Extension):
             group.abort(now_ms, reason, detail)
             return
         group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
-        self._resume(now_ms)
-        attempt.is_handover = False
+        if self._is_handing_over:
+            group.primary.link.request("FAILOVER", "ABORT")
+        self._is_handing_over = attempt.is_handover = False
+        self._is_forcing = group.primary.writes_paused
         if attempt.target is not None:
             group.change_state(now_ms, Transition.HANDOVER_FAILED)
 

@@ -42,8 +42,8 @@ class EarlyDemotion(Extension):
             group.failover.is_handover = True
         elif transition is Transition.PROMOTED and old is not None:
             toolkit.switch_now(group, now_ms)
-            # A planned switch releases a paused primary itself, once the peers know.
-            if old.link.is_open and not old.writes_paused:
+            # A handover releases a paused primary itself, once the peers know.
+            if old.link.is_open and not (old.writes_paused and group.failover.is_handover):
                 reason = ReconfigurationReason.WRONG_ROLE
                 node_commands.point_at(group, now_ms, old, group.primary, reason)
 

@@ -182,6 +182,20 @@ def test_a_plain_switch_loses_no_write(trouble: str) -> None:
     play(f"{LOAD}{trouble}\n{FORCED}{steps}", extensions="all", down_after="2s")
 
 
+def test_a_plain_switch_loses_no_write_although_the_primary_has_no_masterauth() -> None:
+    steps = """
+config {b,c}: requirepass secret  # The load has no password.
+config sentinels: sentinel auth-pass m secret
+load w to m rate 200 from 2900ms until 3500ms
+at 2s delay s -> {b,c} 20ms
+at 5s a: SET k v -> write
+expect at 5100ms reply write contains READONLY  # The pause is over.
+expect lost-writes == 0
+end 6s
+"""
+    play(FORCED + steps, extensions="all", down_after="2s")
+
+
 def test_a_plain_switch_loses_writes_with_the_rules_of_redis() -> None:
     play(f"{LOAD}{FORCED}expect lost-writes > 0\nend 20s", down_after="2s")
 
