@@ -15,14 +15,14 @@ from pyredis.tools.lab import _parser, arguments, main
 @pytest.mark.parametrize(
     ("line", "defaults"),
     [
-        ("run x", {"seed": 1}),
+        ("run x", {"seed": None}),
         ("compare x --vary a=b", {"seeds": range(1, 21), "jobs": 1}),
         ("hunt x", {"seeds": None, "shrink": 300}),
         ("grade x y", {"jobs": None, "cpu": None, "memory": None, "pages": None}),
         ("lesson x", {"seed": None, "check": False}),
-        ("serve", {"seed": 1, "port": None, "no_browser": False, "without": None}),
+        ("serve", {"seed": None, "port": None, "no_browser": False, "without": None}),
         ("serve --port 65535", {"port": 65535}),
-        ("site x", {"seed": 1, "pyodide": None, "files": []}),
+        ("site x", {"seed": None, "pyodide": None, "files": []}),
     ],
 )
 def test_defaults(line: str, defaults: dict[str, Any]) -> None:

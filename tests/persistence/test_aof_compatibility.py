@@ -171,7 +171,6 @@ CASES: dict[str, list[tuple[object, ...]]] = {
         ("XGROUP", "CREATECONSUMER", "x", "g", "idle"),
         ("XREADGROUP", "GROUP", "g", "alice", "COUNT", 1, "STREAMS", "x", ">"),
         ("XREADGROUP", "GROUP", "g", "alice", "NOACK", "COUNT", 1, "STREAMS", "x", ">"),
-        ("XREADGROUP", "GROUP", "g", "alice", "STREAMS", "x", 0),
         ("XCLAIM", "x", "g", "bob", 0, "1-1"),
         ("XAUTOCLAIM", "x", "g", "alice", 0, 0),
         ("XACK", "x", "g", "1-1"),

@@ -453,7 +453,8 @@ def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
     stream.entries_added += shift
     for name, group in stream.groups.items():
         group.forget_deletions()
-        if shift and group.entries_read != UNKNOWN:
+        # A primary or an AOF sends the groups' counters itself, possibly before this command.
+        if shift and group.entries_read != UNKNOWN and not ctx.session.trusted:
             # The lag is the difference of the two counters. Redis 8.8 moves only one of them.
             group.entries_read = max(group.entries_read + shift, UNKNOWN)
             propagate_group_position(ctx, key, name, stream, group)

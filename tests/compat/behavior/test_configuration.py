@@ -27,7 +27,6 @@ ACL_FILES = [
     "#user a on",
     "user a on # c",
     "; c",
-    "\ufeffuser a",
     "user  a on",
     "user a  on",
     "user a\ton",

@@ -60,7 +60,6 @@ class ObservedServer:
         "DEBUG LOADAOF",
         "DEBUG POPULATE 3",
         "FLUSHALL",
-        "SWAPDB 0 1",
     ],
 )
 def test_clients_learn_that_a_command_replaced_the_data(

@@ -226,7 +226,7 @@ def test_a_question_without_a_right_answer_is_refused(tmp_path: Path, choices: s
         (f"{HEAD}{CASE}seeds = 1", "seeds must be a list"),
         (f"{HEAD}{CASE}random = true", "random must be of the type int"),
         (HEAD.replace("slot_of", "f") + CASE, "function must be one of"),
-        (HEAD + CASE.replace("nodes", "knots"), "the case 'n', line 1: expected"),
+        (HEAD + CASE.replace("nodes", "knots"), "the case 'n', line 1: 'knots' is not a"),
     ],
 )
 def test_an_invalid_exercise_file_is_named(tmp_path: Path, text: str, message: str) -> None:

@@ -90,6 +90,8 @@ def test_the_families_that_redis_has_need_the_same_permissions(
     users: DifferentialClient, family: Family
 ) -> None:
     rules = [[b"~*", b"+@" + category] for category in users.real("ACL", "CAT")]
+    if family is VECTOR_SETS:  # Redis leaves its writes out of @write; see test_redis_bugs.py.
+        rules.remove([b"~*", b"+@write"])
     rules += [[keys, b"+@all"] for keys in (b"~*", b"%R~*", b"%W~*")]
     for rule in rules:
         users("ACL", "SETUSER", NAME, "reset", *rule)

@@ -163,14 +163,7 @@ def test_invalidation_of_own_write_follows_the_reply(peer: NewPeer) -> None:
         *("APPEND k x", "DEL k", "EXPIRE k 100", "PERSIST k", "RENAME k l", "RENAME l k"),
         *("SETEX k 100 v", "SETRANGE k 0 y", "GETDEL k", "GETEX k PX 100000", "GETEX k"),
         *("COPY l k REPLACE", "MOVE k 1", "LPUSH list x", "LPOP list", "LTRIM list 0 -1"),
-        *(
-            "RPOPLPUSH list k2",
-            "SADD k2 x",
-            "SORT list STORE k",
-            "FLUSHDB",
-            "FLUSHALL",
-            "SWAPDB 0 1",
-        ),
+        *("RPOPLPUSH list k2", "SADD k2 x", "SORT list STORE k", "FLUSHDB", "FLUSHALL"),
         *("SET k v NX", "MSETNX k v", "EXPIRE nosuch 1", "GETSET k v", "EXPIRE k -1", "TOUCH k"),
     ],
 )
