@@ -49,7 +49,12 @@ class Runner(NamedTuple):
     def simulation(
         self, scenario: Scenario, seed: int, trace: Trace | None = None
     ) -> Iterator[Simulation]:
-        """Provide a new simulation for a ``with`` block, with the chosen safeguards off."""
+        """Provide a new simulation for a ``with`` block, with the chosen safeguards off.
+
+        For a run in parts, call ``start()``, any of ``advance(until_us)``, ``step()`` and
+        ``apply("kill n1")``, and ``finish()``. ``apply`` adds its step to the simulation's
+        ``scenario``, which gives the same trace from the start.
+        """
         with self.patches(scenario):
             yield Simulation(
                 scenario, seed, trace, KINDS[scenario.kind], keeps_going=self.keeps_going

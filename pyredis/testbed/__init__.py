@@ -26,4 +26,9 @@ A scenario puts each server behind a *proxy* instead, which works for Redis too,
     run.py         the steps, each at its time; expectations.py decides the conditions
     story.py       the story of such a run
     client_run.py  a run whose clients are a student's
+
+A probe sits between each state machine and its driver, where it can hold or delay any link between
+nodes. So it needs no privileges, and clients' requests take their usual path. The proxies need an
+address in 127.0.0.0/8 for each host. The actions of ``up`` are lines of a scenario; its page
+(``--web``) accepts none.
 """

@@ -9,6 +9,9 @@ them apart:
 2. Whatever it imports or sets up late, it does inside ``unpatched``.
 
 This module notes the real functions when it is imported. Under pytest, that is before any conftest.
+
+Late imports go through ``pyredis/base/starting.py``, where that thread alone sees the real standard
+library. A new server searches only the modules that its start uses for patches.
 """
 
 from __future__ import annotations

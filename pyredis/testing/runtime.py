@@ -7,6 +7,17 @@ thread of the client that sent it.
 Timers are driven by the clients that wait. Each sleeps for at most ``idle_s`` and then calls
 ``poll``, which runs the nodes whose deadline or cron tick is due. A runtime with real ports has one
 thread for all of them (``listener.py``), which polls in the same way.
+
+The wall clock is ``time.time``, which ``time.advance`` moves with time-machine. The monotonic clock
+is the server's own and cannot be patched, so timeouts still end.
+
+A new server is cheap: constants are built once a process, and command entries and the Lua state at
+first use. ``reset()`` builds a new engine, so no state can be forgotten. ``dismantle`` breaks the
+reference cycles of an ended server, which is thus freed at once.
+
+A finalizer may use the server: the garbage collector does not start while the lock is held, and
+closing a connection only queues the close. At exit, garbage is collected while the ports' threads
+still run. All locks are held across a ``fork``, so the child gets consistent copies.
 """
 
 from __future__ import annotations

@@ -12,6 +12,14 @@ The checker decides that at the end of a run. It also looks at the ledger each t
 executes a client's write, and so sees what a GET of that client would return. A value that goes
 back without a cause is a violation at that moment, even if the writes come back later. At such a
 write it also makes the checks of ``write_checks.py``.
+
+A write to a register, a counter or a lock sets its bit of the ledger in its transaction. The ledger
+is read in the server's memory, and by a GET only at the end. Of the other keys, the checker follows
+only whether those exist that the workload never deletes; ``equal-data`` compares the rest.
+
+A fault justifies a failover only if it came shortly before the suspicion, and a lossy network only
+if a packet on the routes concerned was late. A replica with a healthy link must not be more than a
+second behind, so a crash cannot hide a primary that had stopped replicating.
 """
 
 from __future__ import annotations

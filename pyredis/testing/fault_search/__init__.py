@@ -9,4 +9,7 @@ In reading order:
 * ``background.py``: the exceptions of threads and tasks, which do not reach the test.
 * ``escapes.py``: the line of the program from which an error has escaped.
 * ``options.py`` and ``marks.py``: the marker's options, and ``no_faults`` and ``retried``.
+
+It repeats a test through pytest's own protocol, for new fixtures, and arms ordinary faults on every
+node. It changes no clock or socket of the program.
 """

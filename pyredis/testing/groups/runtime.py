@@ -2,6 +2,10 @@
 
 Time then passes in *steps*. A step moves the program's clock forward at once, and the nodes follow
 from deadline to deadline (``GroupRuntime.poll``). Between two steps, clients are served.
+
+A step is 100 ms. The nodes' clock waits for them, so neither a step nor a stall makes several
+timers due at once, which would split Sentinels' votes. A new group forms in such steps, on a clock
+of its own, and the fault search takes them while all clients wait.
 """
 
 from __future__ import annotations
