@@ -42,6 +42,7 @@ FOREIGN_TEXTS = {
     "pyredis/base/system/shortage.py:system_failure",  # threading
     "pyredis/caching/arguments.py:_ADDRESS_IN_REPR",  # Python's repr
     "pyredis/caching/backend.py:_is_pool_full",  # redis-py
+    "pyredis/course/exercises/batch.py:_FOREIGN_CHARACTER",  # Python's compiler
     "pyredis/course/exercises/clients/library.py:_is_missing_loop",  # asyncio
     "pyredis/modules/json/text.py:_syntax_problem",  # json
     "pyredis/lab/scenario/conditions.py:_require_cluster_event",  # Redis' log
@@ -56,6 +57,7 @@ FOREIGN_TEXTS = {
 GRAMMARS = {
     "pyredis/course/document.py:_HEADER",  # lessons
     "pyredis/course/experiments.py:_EVENT_CONDITION",  # lessons
+    "pyredis/course/exercises/exports.py:_is_untouched",  # answer files
     "pyredis/course/exercises/typed.py:_STUDENT_LINE",  # answer files
     "pyredis/course/exercises/typed.py:_TIME",  # answer files
     "pyredis/course/exercises/rules.py:Rule",  # Python
@@ -69,6 +71,7 @@ GRAMMARS = {
     "pyredis/tools/up/actions.py:_PRIMARY",  # scenarios
     "pyredis/tools/up/companions.py:Companions",  # haproxy.cfg
     "pyredis/tools/up/events.py:_INSTANCE",  # Sentinel's events
+    "pyredis/tools/up/options.py:_STOCK_LINE",  # redis.conf
 }
 """Regular expressions whose words are the keywords of a language or a format."""
 KEYWORDS = {
