@@ -689,6 +689,42 @@ def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes)
     recover(group, digest)
 
 
+def test_a_failover_waits_for_no_sync_of_the_record() -> None:
+    group, primary, (promoted, other) = group_of(2)
+    primary.kill()
+    for member in (promoted, other):
+        member.disk.faults["sync_directory"] = member.disk.faults["sync"] = errno.EIO
+    promoted("REPLICAOF", "NO", "ONE")
+    other.follow(promoted)
+    group.wait_for_links()
+    for member in (promoted, other):
+        assert not member.logged("cannot write")
+        assert promoted.position[0].encode() in member.disk.files()[RECORD]
+
+
+@pytest.mark.parametrize("tail", [b"", b'\n{"primary": "", "repl'])
+def test_the_record_of_a_promotion_survives_a_power_cut(tail: bytes) -> None:
+    group, primary, (promoted, other) = group_of(2)
+    primary.kill()
+    promoted("REPLICAOF", "NO", "ONE")
+    other.follow(promoted)
+    digest = fill(promoted, "old snapshot")
+    promoted.disk.finish_syncs()
+    promoted.disk.power_cut(random.Random(1))
+    promoted.disk.overwrite(RECORD, promoted.disk.files()[RECORD] + tail)
+    del promoted.settings["replicaof"]
+    crash(promoted)
+    recover(group, digest)
+
+
+def test_the_record_does_not_grow_for_ever() -> None:
+    group, primary, _ = group_of(1)
+    for _ in range(100):
+        primary("DEBUG", "CHANGE-REPL-ID")
+        group.wait(100)
+    assert len(primary.disk.files()[RECORD]) < 17_000
+
+
 def test_a_record_that_cannot_be_written_is_reported_once() -> None:
     group = Group()
     primary = group.add("primary")

@@ -168,15 +168,16 @@ def test_clients_follow_a_cluster_that_strangers_cannot_join(
     with meeting(machines, tmp_path / "stranger"):
         until(lambda: "has no secret" in run(capsys, "up logs node-2"), LIMIT_S, "refused")
         assert not is_known()
-    with meeting(machines, tmp_path / "friend", f"requirepass {PASSWORD}"):
+    with meeting(machines, tmp_path / "friend", PASSWORD):
         until(is_known, LIMIT_S, "the same steps succeed with the password")
 
 
 @contextlib.contextmanager
-def meeting(machines: Machines, folder: Path, *lines: str) -> Iterator[None]:
+def meeting(machines: Machines, folder: Path, password: str = "") -> Iterator[None]:
     """Run a cluster node on the other machine, which asks node-2 to let it join."""
-    directives = ("cluster-enabled yes", "protected-mode no", *lines)
-    node = Member(NodeSpec(PYREDIS, 8000, machines.other, directives), folder)
+    directives = ("cluster-enabled yes", "protected-mode no", f'requirepass "{password}"')
+    login = Target(password=password)
+    node = Member(NodeSpec(PYREDIS, 8000, machines.other, directives, login), folder)
     with contextlib.closing(node):
         with machines.on_other():
             node.start()

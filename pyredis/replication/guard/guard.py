@@ -150,7 +150,7 @@ class StartupGuard:
     def _on_aof_change(self) -> None:
         """Record that the AOF has stopped, before any write that it lacks."""
         if self._file.record.replid and (end := self._aof.stopped_at):
-            self._file.save(self._file.record._replace(aof_end=end))
+            self._file.save(self._file.record._replace(aof_end=end), wait=True)
 
     def on_exit(self) -> None:
         """Record what the next start needs to recognize a complete snapshot, or a restored one."""
@@ -163,7 +163,7 @@ class StartupGuard:
             # file may be a neighbor's, and a child may have replaced it a moment ago.
             if not self._owns_snapshot or self._replication.saver.running is not None:
                 self._note_snapshot()
-            self._file.save(record._replace(exit_offset=end, exit_stamp=self._own_stamp))
+            self._file.save(record._replace(exit_offset=end, exit_stamp=self._own_stamp), wait=True)
 
     def _note_snapshot(self) -> None:
         self._own_stamp = self._file.snapshot_stamp()

@@ -1,6 +1,8 @@
 """The record: what a server remembers about replication across a restart, even without persistence.
 
-It is a small JSON file in ``dir``. Its name has the port, since servers may share a directory.
+It is a small file in ``dir``. Its name has the port, since servers may share a directory. Each line
+is a version in JSON, and the last whole one counts. Appending needs no blocking fsync, as replacing
+the file does, so a slow disk cannot delay a failover.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from pyredis.persistence.saver import Saver
 
 _MAX_BYTES: Final = 1 << 20
+_REPLACE_AT_BYTES: Final = 16_000
 
 
 class Record(NamedTuple):
@@ -42,6 +45,16 @@ class Record(NamedTuple):
         return min(offset, self.fork_offset) if replid == self.replid2 else NO_OFFSET
 
 
+def _parse(text: bytes) -> Record:
+    """Return the last whole version. Raises ValueError, TypeError or RecursionError."""
+    # A power cut or a full disk can tear a line, which then has no end.
+    lines = [line for line in text.splitlines() if line.endswith(b"}")] or [text]
+    record = Record(**json.loads(lines[-1]))
+    if list(map(type, record)) != list(map(type, Record())):
+        raise TypeError("a field has the wrong type")
+    return record
+
+
 class RecordFile:
     """The file of the record. If the disk fails, the record is kept only in memory."""
 
@@ -59,13 +72,9 @@ class RecordFile:
             return
         try:
             with closing(disk.open(self._name)) as file:
-                record = Record(**json.loads(file.read(_MAX_BYTES)))
-            if list(map(type, record)) != list(map(type, Record())):
-                raise TypeError("a field has the wrong type")
+                self.record = _parse(file.read(_MAX_BYTES))
         except (OSError, ValueError, TypeError, RecursionError) as error:
             engine.log("warning", f"startup-guard: ignoring {self._name}: {error}")
-        else:
-            self.record = record
 
     def snapshot_stamp(self) -> int:
         """Return the stamp of the snapshot file; 0 if there is none."""
@@ -74,20 +83,26 @@ class RecordFile:
                 return disk.stamp(self._saver.engine.config.dbfilename)
         return 0
 
-    def save(self, record: Record) -> None:
-        """Make ``record`` durable, if it differs from the last one."""
+    def save(self, record: Record, *, wait: bool = False) -> None:
+        """Write ``record``, if it has changed. With ``wait``, block until it is durable."""
         if record == self.record:
             return
         self.record = record
         disk, name = self._saver.disk, self._name
         if disk is None:
             return
+        line = json.dumps(record._asdict()).encode()
         try:
-            if record != Record():
-                store(disk, name, f"temp-{name}", [json.dumps(record._asdict()).encode()])
-            elif disk.exists(name):
-                disk.remove(name)
-                disk.sync_directory()
+            if record == Record():
+                if disk.exists(name):
+                    disk.remove(name)
+                    disk.sync_directory()
+            elif wait or not disk.exists(name) or disk.size(name) > _REPLACE_AT_BYTES:
+                store(disk, name, f"temp-{name}", [line])
+            else:
+                with closing(disk.append(name)) as output:
+                    output.write(b"\n" + line)
+                    output.sync_in_background()
         except (OSError, StoreError) as error:
             if not self._has_warned:
                 self._has_warned = True
