@@ -607,8 +607,9 @@ class Replica:
         elif line == b"+" + REQUEST:
             self._out.append(PieceWanted())
         elif line.startswith(b"-" + SET_ASIDE):
-            self._abort_attempt("notice", "The primary does not know this replica's data.")
-            self._out.append(SetAsideWanted(_text(line.partition(b" ")[2])))
+            if not self._postpone_full_sync():
+                self._abort_attempt("notice", "The primary does not know this replica's data.")
+                self._out.append(SetAsideWanted(_text(line.partition(b" ")[2])))
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
@@ -641,9 +642,14 @@ class Replica:
         else:
             self._abort_attempt("warning", "Master replied with wrong +FULLRESYNC syntax.")
 
-    def _expect_snapshot(self, sync: FullSync) -> None:
+    def _postpone_full_sync(self) -> bool:
+        """End the attempt if our data must not be replaced now, and return whether it has ended."""
         if (reason := self._why_no_full_sync()) is not None:
             self._abort_attempt("warning", f"Full resync postponed: {reason}")
+        return reason is not None
+
+    def _expect_snapshot(self, sync: FullSync) -> None:
+        if self._postpone_full_sync():
             return
         self._out.append(sync)
         self._has_offsets = sync.offset != NO_OFFSET

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from pyredis.replication.guard.guard import DOUBT_MS, HOLD_MS, RETRIES_MS, YOUNG_MS
+from pyredis.replication.role import Hooks
 from tests.support.group import Group, Member
 
 RECORD = "replication-6379.json"
@@ -423,6 +424,50 @@ def test_a_late_replica_sets_aside_only_what_the_copied_one_has_lacked(loss: str
     assert (discarded(behind), discarded(ahead)) == (None, digest)
 
 
+@pytest.mark.parametrize("has_history", [False, True])
+def test_a_snapshot_in_a_new_folder_counts_as_a_backup_and_the_replica_keeps_the_rest(
+    has_history: bool,
+) -> None:
+    group, primary, replicas = group_of(int(has_history))
+    digest, restored = fill(primary, "old snapshot"), primary.disk.files()["dump.rdb"]
+    replica = replicas[0] if replicas else group.add("late", replicaof=(primary.host, primary.port))
+    group.wait_for_links()
+    primary.kill()
+    primary.disk.restore({"dump.rdb": restored})
+    primary.boot()
+    group.wait_for_links(RECOVERY_MS)
+    assert (replica("GET", "deleted"), discarded(replica)) == (b"1", digest)
+
+
+def test_a_replica_that_misses_two_restarts_sets_its_data_aside() -> None:
+    group, primary, (replica,) = group_of(1)
+    digest = fill(primary)
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    primary("SET", "k", 2)
+    primary.restart()
+    group.refusing.clear()
+    group.wait_for_links(RECOVERY_MS)
+    assert discarded(replica) == digest
+
+
+@pytest.mark.parametrize("hook", ["why_refuse_full_sync", "why_postpone_full_sync"])
+def test_nothing_is_set_aside_while_a_cluster_prevents_the_full_sync(hook: str) -> None:
+    group, primary, (replica,) = group_of(1)
+    digest = fill(primary)
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    newcomer = Hooks(owns_data=lambda: False)
+    for member in (primary, replica):
+        member.replication.hooks = newcomer._replace(**{hook: lambda: "NOMASTERLINK not now"})
+    group.refusing.clear()
+    group.wait(3000)
+    assert discarded(replica) is None
+    primary.replication.hooks = replica.replication.hooks = newcomer
+    group.wait_for_links(RECOVERY_MS)
+    assert discarded(replica) == digest
+
+
 def test_the_end_of_a_chain_sets_aside_what_all_servers_above_it_have_lost() -> None:
     group, primary, (middle,) = group_of(1)
     last = group.add("last", replicaof=(middle.host, middle.port))
@@ -604,6 +649,7 @@ def test_complete_files_cause_no_wait_and_outweigh_a_replica(
     crash(primary) if appendonly == "yes" else primary.restart()
     assert not is_loading(primary("GET", "k"))
     recover(group, digest)
+    assert discarded(replica) is None
 
 
 def test_an_old_snapshot_does_not_make_up_for_a_lost_aof() -> None:

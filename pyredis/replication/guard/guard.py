@@ -1,11 +1,11 @@
 """The guard's decisions: whether a restarted primary has lost data, and who has that data.
 
 **When.** The guard is *open* after a primary has started empty, or with a snapshot that ends before
-the stream in its record (``record.py``). It stays closed if the primary has its AOF, or a snapshot
-that an operator has put there. It closes when the data is back. It also closes once clients have
-written, and either a replica has synchronized or ``YOUNG_MS`` have passed. Until then, a copy
-discards those writes, as a failover would. Afterwards, a replica's data is discarded instead.
-Either side saves what it gives up to a file (``set_aside.py``).
+the stream in its record (``record.py``). So it is with an AOF that had stopped. It stays closed
+if the primary has any other AOF, or a snapshot that an operator has put there. It closes when the
+data is back. It also closes once clients have written, and either a replica has synchronized or
+``YOUNG_MS`` have passed. Until then, a copy discards those writes, as a failover would. Afterwards,
+a replica's data yields instead. Either side saves what it gives up to a file (``set_aside.py``).
 
 **Who.** A replica's PSYNC is an *offer* in two cases:
 
@@ -91,7 +91,7 @@ class StartupGuard:
         self._has_warned = False  # that persistence is off
 
         # The start
-        self._may_have_lost = False
+        self._trusts_aof = False
         self._is_open = False
         self._started_ms = 0
         self._started_empty = False
@@ -127,8 +127,9 @@ class StartupGuard:
         self._started_empty = not any(db.data for db in engine.ks.dbs)
         self._before = self._file.record
         self._loaded = history.replid2, history.second_offset - 1
-        self._may_have_lost = self._may_lack_data()
-        self._is_open = engine.role == "master" and self._may_have_lost
+        may_lack_data = self._may_lack_data()
+        self._trusts_aof = self._config.appendonly and not may_lack_data
+        self._is_open = engine.role == "master" and may_lack_data
         if self._is_active() and self._before.replicas:
             self._hold(HOLD_MS)
             engine.log("warning", f"After this restart, startup-guard {EXPLANATIONS['waiting']}.")
@@ -262,7 +263,9 @@ class StartupGuard:
             self._advance()
         if not self._is_active():
             self._warn_of_loss(replid, offset)
-            self._answer_late(replica, replid, offset)
+            if replica.port and not self._replication.hooks.why_refuse_full_sync():
+                self._protect(replica, replid, offset)
+                self._synced.add(replica.name)
             return None
         if replica.port:  # A tool that fetches a snapshot has no listening port.
             self._hear(replica, replid, offset)
@@ -278,19 +281,20 @@ class StartupGuard:
             return self._replication.take_back.begin(replica)
         if self._is_holding() or self._is_doubtful(replica, replid, offset):
             raise self._refusal("NOMASTERLINK")
+        self._protect(replica, replid, offset)
         return None
 
-    def _answer_late(self, replica: AttachedReplica, replid: str, offset: int) -> None:
-        """Raise the Error that has a replica save its data, if that would have been an offer."""
-        if GIVES_BACK not in replica.offers or replica.name in self._synced:
+    def _protect(self, replica: AttachedReplica, replid: str, offset: int) -> None:
+        """Raise the Error that has a replica save its data, if we will erase what we may lack."""
+        is_guarded = self._config.startup_guard and not self._trusts_aof
+        if not is_guarded or GIVES_BACK not in replica.offers or replica.name in self._synced:
             return
-        is_guarded = self._config.startup_guard and self._may_have_lost
-        if is_guarded and self._has_more(replica, replid, offset):
-            self._engine.log(
-                "warning", f"Asking {replica.name} to save data that we may have lost."
-            )
+        # Our snapshot may be a backup that somebody wants, or just old.
+        is_foreign = replid != "?" and not self._is_in_history(replid, offset)
+        is_claimed = is_foreign and HAS_YOUR_KEYS in replica.offers
+        if is_claimed or self._has_more(replica, replid, offset):
+            self._engine.log("warning", f"Asking {replica.name} to save data that we may lack.")
             raise Error(b"%b %b" % (SET_ASIDE, self._replication.history.replid.encode()))
-        self._synced.add(replica.name)
 
     def _hear(self, replica: AttachedReplica, replid: str, offset: int) -> None:
         """Count a replica, and keep its offer if it makes one."""

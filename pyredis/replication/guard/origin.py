@@ -52,7 +52,7 @@ class Origin:
         """Save the data, which a primary with this replication ID has lost and will replace."""
         # After a start from an AOF, our PSYNC has no ID, and the primary may have lost nothing.
         if replid != self._file.record.primary_replid:
-            set_aside(self._replication.saver, "The data that the primary has lost in a restart")
+            set_aside(self._replication.saver, "The data from before the primary's restart")
         self._is_dispensable = True
 
     def on_snapshot_kept(self) -> None:
