@@ -219,7 +219,7 @@ def test_graded_clients_share_nothing_and_cannot_reach_the_simulator(
     ("command", "says"),
     [
         (("EVAL", "return string.find(('a'):rep(99), ('.-'):rep(20) .. 'b')", 0), "CPU time"),
-        (("SETRANGE", "large", 500_000_000, "x"), "internal error"),
+        (("SETRANGE", "large", 500_000_000, "x"), "grants the server no more memory"),
     ],
 )
 def test_an_expensive_command_costs_only_the_later_levels(
