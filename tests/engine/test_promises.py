@@ -74,7 +74,7 @@ def leave_room(client: EngineClient, room_bytes: int) -> int:
     """Set ``maxmemory`` so much above the usage, and return how large the data may become."""
     client.engine.config.set([("maxmemory", "1gb")])
     client.tick(200)
-    used_bytes = client.node.memory.used_bytes()
+    used_bytes = client.node.memory.excess_bytes(0)  # what counts toward the limit
     client.engine.config.set([("maxmemory", str(used_bytes + room_bytes))])
     client.tick()
     return data_bytes(client) + room_bytes
