@@ -1,6 +1,6 @@
 """The Sentinel state machine: events in, actions out, no I/O.
 
-A driver (``server/service.py``, in a real process and in the simulator) runs it; see the README.
+A driver (``server/service.py``, in a real process and in the simulator) runs it.
 ``now_ms`` comes from a monotonic clock. Client commands are calls of methods here and of functions
 in ``server/admin.py``. They can queue actions too, so the driver performs ``take()`` before it
 sends their replies.
@@ -8,6 +8,18 @@ sends their replies.
 Only a ``Tick`` runs the rules of the groups that are due (``scheduler.py``). The driver delivers
 it after all other events of a batch, so that no rule acts while the answer that it waits for is
 unread. The exception is a failover with a handover, which advances with each event.
+
+The driver has these further duties:
+
+- It performs the actions in order, and then calls ``performed()``. A ``Persist`` precedes every
+  message that depends on it, so the driver continues only when the file is durable, and reports the
+  result with ``saved()``. After a failure, Sentinel warns, retries every 5 s, and keeps monitoring
+  and voting from memory.
+- It calls ``take()`` once per batch, which returns at most one ``Persist``. Newly discovered
+  servers are written at most five times a second.
+- For ``Resolve`` it starts a DNS lookup in the background, and delivers the event ``Resolved``.
+- Each decision is an action too (``model/events.py``). The driver passes it to the functions in
+  ``service.observers``; the simulator keeps it in ``SimSentinelNode.events``.
 """
 
 from collections.abc import Iterable

@@ -9,6 +9,7 @@ from pathlib import Path
 from pyredis import cluster
 from pyredis.cluster.model import failover
 from pyredis.cluster.rules import health
+from tests.support.reading_order import unlisted_or_missing
 
 PATH = Path(cluster.__file__).with_name("README.md")
 README = PATH.read_text()
@@ -29,13 +30,7 @@ def test_states() -> None:
 
 
 def test_the_reading_order_lists_exactly_the_existing_files() -> None:
-    folder = Path(cluster.__file__).parent
-    paths = [*folder.glob("*.py"), *folder.glob("*/*.py")]
-    names = {path.relative_to(folder).as_posix() for path in paths if path.name != "__init__.py"}
-    missing = {name for name in names if f"`{name}`" not in README}
-    assert not missing, "add these to cluster/README.md"
-    listed = re.findall(r"`((?:model|rules|extensions|server|migration)/\w+\.py)`", README)
-    assert set(listed) <= names
+    assert not unlisted_or_missing(PATH.parent), "update the list in the folder's __init__.py"
 
 
 def test_the_functions_and_links_in_the_readme_exist() -> None:

@@ -13,6 +13,7 @@ import pytest
 
 from pyredis.config import ha_extensions
 from tests.support import ROOT
+from tests.support.reading_order import unlisted_or_missing
 
 PACKAGE = ROOT / "sentinel"
 
@@ -56,13 +57,7 @@ def test_the_rules_know_only_the_attachment_points() -> None:
 
 
 def test_the_reading_order_lists_every_module() -> None:
-    text = (PACKAGE / "README.md").read_text()
-    section = text[text.index("## Reading order") :].split("\n## ")[0]
-    listed = set(re.findall(r"`((?!pyredis/)[\w/]+\.py)`", section))
-    modules = {path.relative_to(PACKAGE).as_posix() for path in PACKAGE.rglob("[a-z]*.py")}
-    # The extensions have a table of their own, which tests/config/test_ha_extensions.py checks.
-    modules = {name for name in modules if not name.startswith("extensions/")}
-    assert listed == modules, "update the reading order in sentinel/README.md"
+    assert not unlisted_or_missing(PACKAGE), "update the list in the folder's __init__.py"
 
 
 def test_the_readme_names_rules_that_exist() -> None:
