@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 from abc import ABC, abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, Self, TypeVar
 
 from pyredis.commands.args import INT64_MAX, integer_in
@@ -25,6 +25,9 @@ EXPANSION_MAX: Final = 32768
 
 _CHUNK_BYTES: Final = 1 << 20
 _BAD_DATA: Final = "ERR received bad data"
+
+Admission = Callable[[int], None]
+"""Called before a filter grows, with the size that all its tables will have. May raise Error."""
 
 
 class Filter(ABC):
@@ -96,6 +99,23 @@ def existing(ctx: Context, key: bytes, kind: type[F]) -> F:
     return value
 
 
+def admission(ctx: Context, value: Filter) -> Admission:
+    """Return the check that the server has room for the tables that a command adds to a filter."""
+    old_count = len(value.tables)
+    return lambda size: ctx.engine.require_room(size - sum(map(len, value.tables[:old_count])))
+
+
+def propagate_admitted(
+    ctx: Context, request: Sequence[bytes], item_count: int, results: Sequence[object]
+) -> None:
+    """If an insertion has stopped for lack of memory, propagate only the items before that.
+
+    A replica would add all of them. The items are the last ``item_count`` words of the request.
+    """
+    if isinstance(last := results[-1], Error) and last.text.startswith(b"OOM") and results[:-1]:
+        ctx.propagate(*request[: len(request) - item_count + len(results) - 1])
+
+
 def parse_options(
     name: str, words: Sequence[bytes], takes_value: Mapping[bytes, bool], *, has_items: bool = False
 ) -> tuple[dict[bytes, bytes], list[bytes]]:
@@ -160,9 +180,11 @@ def load_chunk(
         if value is not None:
             raise Error(EXISTS)
         try:
-            ctx.db.put(key, kind.blank(data))
+            value = kind.blank(data)
         except ValueError:
             raise Error(_BAD_DATA) from None
+        ctx.engine.require_room(value.table_bytes)
+        ctx.db.put(key, value)
     elif value is None:
         raise Error(NOT_FOUND)
     else:

@@ -15,7 +15,7 @@ from typing import Any, Final, Self
 from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.registry import register
-from pyredis.modules.filters import EXPANSION_MAX, Filter, FilterType
+from pyredis.modules.filters import EXPANSION_MAX, Admission, Filter, FilterType
 from pyredis.modules.sketches import MIX_32, SIZE_MAX, murmur64
 
 TABLES_MAX: Final = 32
@@ -60,7 +60,7 @@ class CuckooFilter(Filter):
     def _table_size(self, number: int) -> int:
         return int(self.buckets * self.bucket_size * self.expansion**number)
 
-    def grow(self) -> bool:
+    def grow(self, admit: Admission | None = None) -> bool:
         """Add a table unless that would exceed a limit, and return whether it was added."""
         size = self._table_size(len(self.tables))
         if size == 0 or len(self.tables) >= TABLES_MAX or self.table_bytes + size > SIZE_MAX:
@@ -69,6 +69,8 @@ class CuckooFilter(Filter):
         is_almost_empty = 100 * self.count < self.table_bytes
         if is_almost_empty and size > max(_SPARSE_TABLE_MAX, self._table_size(0)):
             return False
+        if admit is not None:
+            admit(self.table_bytes + size)
         self.tables.append(bytearray(size))
         return True
 
@@ -113,14 +115,14 @@ class CuckooFilter(Filter):
             self.compact(is_thorough=False)
         return True
 
-    def add(self, item: bytes, moves_max: int) -> tuple[bool, int]:
+    def add(self, item: bytes, moves_max: int, admit: Admission | None = None) -> tuple[bool, int]:
         """Add an item. Return whether there was room, and the number of moves that were tried."""
         bucket, fingerprint = _split(item)
         is_added = self._replace(reversed(self.tables), bucket, fingerprint, _EMPTY, fingerprint)
         moves = 0
         if not is_added:
             is_added, moves = self._displace(bucket, fingerprint, min(moves_max, self.max_moves))
-        if not is_added and self.grow():
+        if not is_added and self.grow(admit):
             is_added = self._replace(self.tables[-1:], bucket, fingerprint, _EMPTY, fingerprint)
         if is_added:
             self.count = min(self.count + 1, COUNT_MAX)

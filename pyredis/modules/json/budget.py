@@ -33,11 +33,12 @@ _TOO_MUCH_WORK: Final = (
 
 
 class Budget:
-    """The work that a command may still do."""
+    """The work that a command may still do. ``growth_bytes`` is the memory that its edits add."""
 
-    __slots__ = ("_allowed", "_documents", "_patterns", "_spent")
+    __slots__ = ("_allowed", "_documents", "_patterns", "_spent", "growth_bytes")
 
     def __init__(self) -> None:
+        self.growth_bytes = 0
         self._allowed = 0.0  # the steps for the passes
         self._spent = 0.0
         self._documents: set[Document] = set()

@@ -65,15 +65,23 @@ class Edit:
             chosen = {node.identity for node in self.targets}
             self.targets = [node for node in self.targets if not _is_inside(node, chosen)]
 
-    def check_room(self, added: Parsed) -> None:
+    def check_room(self, added: Parsed, *, replaces: bool = False) -> None:
         """Raise Error if a value is too deep for a target, or too large to copy to all of them."""
         if self.targets:
             size_of(added.value, DEPTH_MAX - max(node.depth for node in self.targets))
-            self.pay_for_copies(added.size)
+            self.pay_for_copies(added.size, replaces=replaces)
 
-    def pay_for_copies(self, size: int) -> None:
-        """Count a copy of this many bytes for each target but the first. Raises Error."""
-        self.budget.spend_bytes(size * max(0, len(self.targets) - 1))
+    def pay_for_copies(self, size: int, *, replaces: bool = False) -> None:
+        """Count the work and the memory for giving each target this many bytes. Raises Error.
+
+        ``replaces`` says that the targets lose their values.
+        """
+        budget = self.budget
+        budget.spend_bytes(size * max(0, len(self.targets) - 1))
+        if self._ctx.config.maxmemory:
+            freed = sum(size_of(node.value) for node in self.targets) if replaces else 0
+            budget.growth_bytes += size * len(self.targets) - freed
+            self._ctx.engine.require_room(budget.growth_bytes)
 
     def apply(
         self, name: bytes, arguments: Sequence[bytes], change: Callable[[Location], Any]

@@ -109,7 +109,7 @@ def json_set(ctx: Context, key: bytes, where: bytes, text: bytes, *options: byte
     if condition != b"XX":
         edit.allow_new_member()
     edit.drop_nested()
-    edit.check_room(parsed)
+    edit.check_room(parsed, replaces=True)
     edit.apply(b"JSON.SET", [text], lambda node: document.put(node, clone(parsed.value)))
     return OK if edit.targets else None
 
@@ -144,7 +144,7 @@ def json_mset(ctx: Context, *words: bytes) -> Reply:
             if not edit.targets:
                 raise path.missing()
             edit.drop_nested()
-            edit.check_room(parsed)
+            edit.check_room(parsed, replaces=True)
             for node in edit.ordered_targets([text]):
                 is_new = not edit.matches
                 put_back = partial(document.put, node, node.value)

@@ -107,6 +107,15 @@ class LiveIndex:
         """Whether a refresh is unfinished."""
         return bool(self._unfinished)
 
+    def would_add(self, key: bytes) -> bool:
+        """Return whether the refresh of a key may add a document."""
+        return key in self._db.data and key not in self.index and self.index.definition.covers(key)
+
+    @property
+    def adds_next(self) -> bool:
+        """Whether the next piece of work may begin a new document."""
+        return not self._unfinished and bool(self._backlog) and self.would_add(self._backlog[0])
+
     def refresh(self, key: bytes) -> None:
         """Make the index agree with the database about one key, or begin to if that takes long."""
         if self.index.definition.covers(key):

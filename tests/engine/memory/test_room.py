@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from random import Random
@@ -13,7 +14,7 @@ import pytest
 from pyredis.base.copying import overwrite
 from pyredis.engine.limits import PICKS_MAX
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, PyredisProcess, new_client, to_argv
+from tests.support import EngineClient, Listener, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock
 
 LIMIT = 1_000_000
@@ -130,6 +131,62 @@ def test_a_result_needs_room_beyond_the_value_that_it_replaces(kind: str, write:
     assert "OOM" not in str(client(*words))
 
 
+@pytest.mark.parametrize(
+    ("reserve", "insert"),
+    [("BF.RESERVE k 0.01 100 EXPANSION 32768", "BF"), ("CF.RESERVE k 64 EXPANSION 32768", "CF")],
+)
+def test_a_filter_does_not_grow_without_room(reserve: str, insert: str) -> None:
+    client, replica = cache("noeviction"), new_client()
+    client.engine.feeds.append(Listener(lambda sent: [replica(*argv) for _, argv in sent]))
+    client.engine.update_observers()
+    client(*reserve.split())
+    results = client(f"{insert}.INSERT", "k", "ITEMS", *range(200))
+    assert str(results[-1]).startswith('b"OOM')
+    assert usage(client) < 1
+    assert replica("DUMP", "k") == client("DUMP", "k")
+
+
+@pytest.mark.parametrize("family", ["BF", "CF"])
+def test_the_header_of_a_filter_needs_room_for_its_tables(family: str) -> None:
+    source = new_client()
+    source(f"{family}.INSERT", "k", "CAPACITY", 2_000_000, "ITEMS", "a")
+    header = source(f"{family}.SCANDUMP", "k", 0)
+    assert cache("noeviction")(f"{family}.LOADCHUNK", "k", *header).startswith(b"OOM")
+
+
+TEXT = '"' + "x" * 10_000 + '"'
+COPYING = {
+    "SET": ("k", "$.*.text", TEXT),
+    "MERGE": ("k", "$.*.text", TEXT),
+    "STRAPPEND": ("k", "$.*.text", TEXT),
+    "ARRAPPEND": ("k", "$.*.list", TEXT),
+    "ARRINSERT": ("k", "$.*.list", 0, TEXT),
+    "MSET": [word for at in range(100) for word in ("k", f"$[{at}].list", str([{}] * 150))],
+}
+
+
+@pytest.mark.parametrize("name", COPYING)
+def test_a_json_write_needs_room_for_all_its_targets(name: str) -> None:
+    client = cache("noeviction")
+    client("JSON.SET", "k", "$", json.dumps([{"text": "", "list": []}] * 100))
+    before = client("JSON.GET", "k")
+    assert str(client(f"JSON.{name}", *COPYING[name])).startswith('b"OOM')
+    assert client("JSON.GET", "k") == before
+
+
+def test_json_values_need_no_room_to_replace_their_like() -> None:
+    client = new_client(maxmemory=LIMIT)
+    client("JSON.SET", "k", "$", str([0] * 75))
+    assert [client("JSON.SET", "k", "$.*", TEXT) for _ in range(2)] == [b"OK", b"OK"]
+
+
+def test_a_projection_needs_room() -> None:
+    pytest.importorskip("numpy")
+    client = cache("noeviction")
+    assert str(client("VADD", "k", "REDUCE", 500, "FP32", bytes(4000), "a")).startswith('b"OOM')
+    assert client("EXISTS", "k") == 0
+
+
 def test_a_document_is_judged_by_its_parsed_size() -> None:
     client = cache("noeviction")
     assert client("JSON.SET", "k", "$", str([{}] * 20_000)).startswith(b"OOM")
@@ -225,6 +282,25 @@ def test_search_stays_near_the_limit(documents: int) -> None:
     client.clock.step_us = 0
     assert client("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [stored]
     assert 0.7 < usage(client) < 1.5
+
+
+@pytest.mark.parametrize("cure", ["a higher limit", "fewer keys"])
+@pytest.mark.parametrize("is_index_first", [True, False], ids=["a transaction", "existing keys"])
+def test_an_index_waits_for_room(is_index_first: bool, cure: str) -> None:
+    pytest.importorskip("lark")
+    client, rng = new_client(maxmemory=LIMIT), Random(1)
+    texts = [" ".join(f"w{rng.getrandbits(40)}" for _ in range(30)) for _ in range(400)]
+    writes = [("MULTI",), *[("HSET", at, "t", text) for at, text in enumerate(texts)], ("EXEC",)]
+    create = [("FT.CREATE", "i", "SCHEMA", "t", "TEXT")]
+    send(client, create + writes if is_index_first else writes + create)
+    reply = client("FT.SEARCH", "i", "*", "LIMIT", 0, 0)
+    assert usage(client) < 1.5
+    assert reply.startswith(b"OOM")
+    if cure == "fewer keys":
+        client("DEL", *range(350))
+    else:
+        client("CONFIG", "SET", "maxmemory", 20 * LIMIT)
+    assert client("FT.SEARCH", "i", "*", "LIMIT", 0, 0) == [client("DBSIZE")]
 
 
 @pytest.mark.parametrize(
