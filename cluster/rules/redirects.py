@@ -123,6 +123,17 @@ def stable_slots(cluster: Cluster, *, for_reads: bool = False) -> int:
     return without(myself.slots, of([*cluster.migrating, *cluster.importing]))
 
 
+def foreign_slots(cluster: Cluster) -> int:
+    """Return the slots that another shard owns, and that this node is not moving."""
+    if cluster.myself.is_replica:
+        return 0  # It may not know what its primary is moving.
+    owned = 0
+    for node in cluster.nodes.values():
+        owned |= node.slots
+    moving = of([*cluster.migrating, *cluster.importing])
+    return without(owned, cluster.myself.slots | moving)
+
+
 def _refusal(cluster: Cluster, request: Request) -> str | None:
     """Return the error for a request while the cluster is down; None if it is allowed."""
     settings = cluster.settings

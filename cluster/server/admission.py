@@ -75,7 +75,8 @@ class Admission:
     def set_asking(self, session: Session) -> None:
         """Handle ASKING: let the client's next command use slots that are being imported."""
         if not session.in_script:  # a script uses the modes of its caller
-            session.asking = True
+            # Inside a transaction, the running EXEC consumes it.
+            session.asking = not self._service.engine.ks.unit.depth
 
     def set_readonly(self, session: Session, *, is_readonly: bool) -> None:
         """Allow (READONLY) or forbid (READWRITE) this client to read from a replica."""

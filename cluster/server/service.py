@@ -34,6 +34,7 @@ from pyredis.cluster.model.actions import (
 from pyredis.cluster.model.events import ClusterDecision
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.rules import heartbeats
+from pyredis.cluster.rules.redirects import foreign_slots
 from pyredis.cluster.server import admin, keys
 from pyredis.cluster.server.admission import Admission
 from pyredis.cluster.server.bus_access import BusAccess
@@ -318,6 +319,7 @@ class Service(StateMachineComponent):
     def _reroute(self, action: RoutesChanged) -> None:
         """Apply a change of the slot owners or of the cluster state."""
         self.admission.update()
+        self.engine.ks.foreign_slots = foreign_slots(self.cluster)
         if self.engine.ks.unit.depth:
             # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
             self.engine.on_timers.set(TimerOrder.LINKS, self._redirect_waiters, wanted=True)

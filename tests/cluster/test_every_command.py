@@ -125,7 +125,10 @@ def test_the_channels_of_a_transaction_count_as_keys_that_are_never_missing() ->
     assert "MOVED" in str(client("EXEC"))
 
 
-@pytest.mark.parametrize("between", [b"NOPE", b"GET", b"PING", b"RESET", b"MULTI\r\nEXEC x"])
+@pytest.mark.parametrize(
+    "between",
+    [b"NOPE", b"GET", b"PING", b"RESET", b"MULTI\r\nEXEC x", b"MULTI\r\nASKING\r\nEXEC"],
+)
 def test_any_command_consumes_asking(between: bytes) -> None:
     client = start()
     client("CLUSTER", "SETSLOT", ONE, "NODE", OTHER)

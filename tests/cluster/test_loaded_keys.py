@@ -22,7 +22,7 @@ def state_after_restart(node: Node) -> tuple[list[bytes], list[int]]:
     """Return the node's keys and the slots that it imports."""
     node.restart()
     node.wait(START_DELAY_MS)
-    return node("KEYS", "*"), list(node.view()[node.me.id].importing)
+    return list(node.server.engine.ks.dbs[0].data), list(node.view()[node.me.id].importing)
 
 
 def hear_second_hand_claim(node: Node) -> None:
@@ -61,7 +61,7 @@ def test_loaded_keys_go_when_the_owner_confirms_its_claim(appendonly: str) -> No
     node.primary_b.slots |= SLOT_0
     assert state_after_restart(node) == ([KEY_A], [])
     node.primary_b.recover()
-    assert node("KEYS", "*") == []
+    assert node("DBSIZE") == 0
 
 
 @FILES

@@ -180,6 +180,20 @@ def test_a_script_does_not_inherit_the_asking_of_an_earlier_command(target: Node
     assert b"non local key" in target("EVAL", "return redis.call('GET', ARGV[1])", 0, PRESENT[0])
 
 
+def test_keys_left_in_the_slot_of_another_node_are_not_listed(target: Node) -> None:
+    def listed() -> list[object]:
+        return [len(target("KEYS", "*")), len(target("SCAN", 0)[1]), bool(target("RANDOMKEY"))]
+
+    target("CLUSTER", "SETSLOT", 0, "STABLE")
+    assert listed() == [0, 0, False]
+    assert target("CLUSTER", "COUNTKEYSINSLOT", 0) == 2, "a repair must find them"
+    target("CLUSTER", "SETSLOT", 0, "IMPORTING", target.primary_a.id)
+    assert listed() == [2, 2, True]
+    target("CLUSTER", "SETSLOT", 0, "STABLE")
+    target("CLUSTER", "DELSLOTS", 0)
+    assert listed() == [2, 2, True]
+
+
 def test_restore_asking_needs_no_asking(target: Node) -> None:
     target("SET", KEY_B, 1)
     payload = target("DUMP", KEY_B)

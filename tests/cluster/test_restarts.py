@@ -266,7 +266,7 @@ def test_a_start_deletes_only_the_keys_that_belong_to_another_node() -> None:
     node("CLUSTER", "DELSLOTS", 1)
     node.restart()
     node.wait(START_DELAY_MS)
-    assert set(node("KEYS", "*")) == {KEY_A_OTHER_SLOT, KEY_B}
+    assert set(node.server.engine.ks.dbs[0].data) == {KEY_A_OTHER_SLOT, KEY_B}
     assert node("GET", KEY_A_OTHER_SLOT) == b"1", "the node has claimed the unassigned slot"
 
 

@@ -194,6 +194,7 @@ def test_interrupted_migrations_are_repaired(
             until(lambda: is_agreed(one), 20)
         found: dict[str, Any] = {}
         for node in (one, other):
+            assert node("DBSIZE") == len(node("KEYS", "*")), "a key is left in a foreign slot"
             for key in node("KEYS", "*"):
                 assert key not in found, "the key exists on both nodes"
                 found[key] = node("GET", key)  # an error if the slot is elsewhere

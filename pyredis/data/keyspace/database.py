@@ -400,7 +400,7 @@ class Database:
     def scan(self, cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor and a page of keys for SCAN. The first use costs O(n)."""
         cursor, page = all_keys(self).scan(self.data, cursor, count, self.ks.scan_hash)
-        return cursor, self.ks.visible(page)
+        return cursor, self.ks.listed(page)
 
     def random_key(self, rng: Rng) -> bytes | None:
         """Return a uniformly random key, or None if there is none. The first use costs O(n).
@@ -413,6 +413,8 @@ class Database:
         tries_left = _RANDOM_KEY_TRIES
         while True:
             key = all_keys(self).sample(rng)
+            if key is not None and not self.ks.listed([key]):
+                return self._random_visible_key(rng)
             if key is None or self.peek(key) is not None:
                 return key
             if key in self.data and len(self.expires) == len(self.data):
@@ -422,15 +424,15 @@ class Database:
 
     def _random_visible_key(self, rng: Rng) -> bytes | None:
         """Return a random key that is neither hidden nor expired. O(n) if such keys are rare."""
-        for key in self.ks.visible(all_keys(self).sample_many(rng, _RANDOM_KEY_TRIES)):
+        for key in self.ks.listed(all_keys(self).sample_many(rng, _RANDOM_KEY_TRIES)):
             if not self.is_expired(key):
                 return key
         keys = self.live_keys()
         return rng.choice(keys) if keys else None
 
     def live_keys(self) -> list[bytes]:
-        """Return a new list of all keys that are neither expired nor in a hidden slot. O(n)."""
-        keys = self.ks.visible(list(self.data))
+        """Return a new list of all keys that are neither expired nor unlisted. O(n)."""
+        keys = self.ks.listed(list(self.data))
         if not self.expires or self.ks.ignore_expiry or self.ks.shows_expired:
             return keys
         return [key for key in keys if not self.is_expired(key)]

@@ -36,6 +36,7 @@ class Keyspace:
         "expire_locally",
         "expired",
         "expired_fields",
+        "foreign_slots",
         "free",
         "has_feeds",
         "headroom_bytes",
@@ -99,6 +100,8 @@ class Keyspace:
 
         # In a cluster: the bitmap of the hash slots whose keys are stored, but are not served.
         self.hidden_slots = 0
+        # Those of other shards. Keys that are left in them still expire, but are not listed.
+        self.foreign_slots = 0
 
         # Raft
         self.is_raft_leader = False
@@ -245,6 +248,12 @@ class Keyspace:
         if not self.hidden_slots:
             return keys
         return [key for key in keys if not self.in_hidden_slot(key)]
+
+    def listed(self, keys: list[bytes]) -> list[bytes]:
+        """Return those of ``keys`` that KEYS, SCAN and RANDOMKEY may show."""
+        if not (unserved := self.hidden_slots | self.foreign_slots):
+            return keys
+        return [key for key in keys if not unserved >> slot_of(key) & 1]
 
     def note_seen_expired(self, db: Database, key: bytes) -> None:
         """Record that a key, or a field of it, was treated as expired but was not deleted.
