@@ -116,6 +116,13 @@ class DataLoader:
         Raises AofError if newer data would be ignored, and OSError.
         """
         config, aof = self.engine.config, self._aof
+        folder, name = disk.resolve(config.dbfilename)
+        if folder is not disk and not folder.exists(name):
+            raise AofError(
+                f"{config.dbfilename} is a link to {name} in {folder.folder}, which does not "
+                "exist. Mount its disk. To start without it, remove the link, or start once with "
+                "startup-guard no."
+            )
         if config.appendonly:
             aof.files.upgrade_legacy_file()
             aof.files.check_unlisted()

@@ -264,7 +264,7 @@ class Saver:
 
     def place(self) -> RdbFile:
         """Return the currently configured RDB location. Raises Error if the server has no disk."""
-        return RdbFile(self._need_disk().fixed(), self.engine.config.dbfilename)
+        return RdbFile(*self._need_disk().fixed().resolve(self.engine.config.dbfilename))
 
     def remove_sync_file(self, origin: str, file: RdbFile) -> None:
         """Delete an RDB file that was created only for replication, if rdb-del-sync-files is set.
@@ -313,7 +313,7 @@ class Saver:
         """Delete this process's own temporary RDB file, before an immediate exit."""
         if self.disk is not None:
             with contextlib.suppress(OSError):
-                self.disk.remove(_temporary(self.engine.host.process_id))
+                self.place().disk.remove(_temporary(self.engine.host.process_id))
 
     def _need_disk(self) -> Disk:
         if self.disk is None:

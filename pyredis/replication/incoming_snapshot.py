@@ -93,11 +93,10 @@ class IncomingSnapshot:
             self._loader.set_loading(self.loading)
 
     def _begin_file(self) -> None:
-        engine, disk = self._engine, self._saver.disk
-        assert disk is not None
+        engine = self._engine
         self._name = f"temp-{engine.now_ms // 1000}.{engine.host.process_id}.rdb"
         try:
-            self._disk = disk.fixed()
+            self._disk = self._saver.place().disk
             self._output = self._disk.create(self._name)
         except OSError as error:
             raise IncomingSnapshotError(
@@ -192,7 +191,7 @@ class IncomingSnapshot:
 
     def _keep_file(self) -> None:
         """Rename the verified temporary file to the RDB file. Raises IncomingSnapshotError."""
-        disk, name = self._disk, self._engine.config.dbfilename
+        disk, name = self._disk, self._saver.place().name
         assert disk is not None
         if self._saver.claims.is_snapshot_foreign():
             return  # This server has no save points, and shares its folder.

@@ -99,3 +99,49 @@ def test_new_data_files_are_private_and_their_successors_keep_the_mode(tmp_path)
         client("BGREWRITEAOF")
         until(lambda: info(client, "aof_rewrite_in_progress") == "0")
         assert set(modes().values()) == {0o640}
+
+
+@pytest.mark.linux("creates symbolic links")
+@pytest.mark.parametrize(("name", "options"), [("dump.rdb", SNAPSHOTS), ("appendonlydir", AOF)])
+def test_a_link_stays_and_its_target_is_locked(tmp_path, name, options):
+    real, linked = tmp_path / "real", tmp_path / "linked"
+    real.mkdir()
+    linked.mkdir()
+    with guarded(real, *options) as first:
+        first.client().send("SHUTDOWN")
+        first.finish()
+    (linked / name).symlink_to(real / name)
+    with guarded(linked, *options) as second:
+        client = second.client()
+        client("SET", "a", 1)
+        assert client("SAVE") == b"OK"
+        with guarded(real, *options, wait=False) as refused:
+            assert refused.finish() == 1
+            assert "Another server uses" in refused.log
+    assert (linked / name).is_symlink()
+    with guarded(real, *options) as third:
+        assert third.client()("GET", "a") == b"1"
+
+
+@pytest.mark.linux("creates symbolic links")
+def test_a_full_sync_writes_the_target_of_a_link(tmp_path):
+    for name in ("primary", "replica", "volume"):
+        (tmp_path / name).mkdir()
+    link, target = tmp_path / "replica/dump.rdb", tmp_path / "volume/data.rdb"
+    with guarded(tmp_path / "primary", "--repl-diskless-sync", "no") as primary:
+        primary.client()("SET", "a", "synced")
+        with guarded(link.parent, "--repl-diskless-load", "disabled") as replica:
+            link.symlink_to(target)
+            client = replica.client()
+            client("REPLICAOF", "127.0.0.1", primary.port)
+            until(lambda: client("GET", "a") == b"synced")
+    assert link.is_symlink()
+    assert b"synced" in target.read_bytes()
+
+
+@pytest.mark.linux("creates symbolic links")
+def test_a_link_to_a_missing_snapshot_is_refused(tmp_path):
+    (tmp_path / "dump.rdb").symlink_to(tmp_path / "unmounted/dump.rdb")
+    with guarded(tmp_path, *SNAPSHOTS, wait=False) as server:
+        assert server.finish() == 1
+        assert "dump.rdb is a link to" in server.log

@@ -154,6 +154,10 @@ class Disk(Protocol):
         """Return a subdirectory, which need not exist yet (see ``make``)."""
         ...
 
+    def resolve(self, name: str) -> tuple[Disk, str]:
+        """Return where a file is to be replaced: here, or at the target of a link. Never raises."""
+        ...
+
     def fixed(self) -> Disk:
         """Return a handle to this directory that ignores later changes of ``dir``. Never raises."""
         ...

@@ -49,6 +49,18 @@ def open_for_reading(path: str, buffering: int = -1) -> BinaryIO:
     return open(path, "rb", buffering, opener=open_descriptor)
 
 
+def followed(path: str) -> str:
+    """Return the target of a symbolic link, which need not exist, or else ``path``. Never raises.
+
+    A link to what must not or cannot be replaced, such as a device, counts as a file of its own.
+    """
+    if not os.path.islink(path):
+        return path
+    target = os.path.realpath(path)
+    is_replaceable = os.path.isfile(target) and os.access(os.path.dirname(target), os.W_OK)
+    return target if is_replaceable or not os.path.exists(target) else path
+
+
 def rename(old: str, new: str) -> None:
     """Rename a file or directory atomically, replacing any file named ``new``.
 

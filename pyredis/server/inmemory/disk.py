@@ -254,6 +254,10 @@ class SimDisk:
         """Return a ``Disk`` for the subdirectory ``name``."""
         return SimFolder(self, name)
 
+    def resolve(self, name: str) -> tuple[SimDisk, str]:
+        """Return this directory and the name, since there are no links."""
+        return self, name
+
     def fixed(self) -> SimDisk:
         """Return this disk: it does not follow changes of the working directory anyway."""
         return self
@@ -397,6 +401,10 @@ class SimFolder:
     def sub(self, name: str) -> SimFolder:
         """Raise OSError: simulated directories cannot be nested."""
         raise _failure(errno.EINVAL)
+
+    def resolve(self, name: str) -> tuple[SimFolder, str]:
+        """Return this directory and the name, since there are no links."""
+        return self, name
 
     def fixed(self) -> SimFolder:
         """Return this directory: it does not follow changes of the working directory anyway."""

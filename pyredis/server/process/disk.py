@@ -117,6 +117,14 @@ class Directory:
         """Return the subdirectory ``name``, without creating it."""
         return Directory(self._path(name))
 
+    def resolve(self, name: str) -> tuple[Directory, str]:
+        """Return where a file is to be replaced: here, or at the target of a link. Never raises."""
+        path = self._path(name)
+        if (target := files.followed(path)) == path:
+            return self, name
+        folder, name = os.path.split(target)
+        return Directory(folder), name
+
     def fixed(self) -> Directory:
         """Return this directory by absolute path, unaffected by CONFIG SET dir. Never raises."""
         try:

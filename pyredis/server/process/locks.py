@@ -1,8 +1,9 @@
 """Locks that keep a second server from writing the RDB file or the AOF of the first.
 
-Each has a lock file in ``dir``, such as ``.dump.rdb.lock``. A server locks what its configuration
-makes it write, and the rest when a command such as SAVE needs it. So servers can share a folder if
-they have other file names, or no persistence. A lock ends with its process; the file may stay.
+Each has a lock file beside it, such as ``.dump.rdb.lock``; for a symbolic link, beside its target.
+A server locks what its configuration makes it write, and the rest when a command such as SAVE needs
+it. So servers can share a folder if they have other file names, or no persistence. A lock ends with
+its process; the file may stay.
 
 Differs from Redis, which has no such locks. ``startup-guard no`` ignores those of other servers.
 """
@@ -13,7 +14,7 @@ import contextlib
 import os
 from typing import TYPE_CHECKING
 
-from pyredis.base.system.files import FileLock
+from pyredis.base.system.files import FileLock, followed
 from pyredis.config.config import ConfigError, encode
 from pyredis.persistence.claims import Claims
 
@@ -32,12 +33,19 @@ class DataLocks(Claims):
 
     @property
     def _snapshot_lock(self) -> str:
-        return os.path.join(self._config.dir, f".{self._config.dbfilename}.lock")
+        config = self._config
+        folder, name = os.path.split(followed(os.path.join(config.dir, config.dbfilename)))
+        return os.path.join(folder, f".{name}.lock")
 
     @property
     def _aof_lock(self) -> str:
         config = self._config
-        return os.path.join(config.dir, f".{config.appenddirname}.{config.appendfilename}.lock")
+        folder, name = config.dir, config.appenddirname
+        if os.path.islink(path := os.path.join(folder, name)):
+            folder, name = os.path.split(os.path.realpath(path))
+            if not os.access(folder, os.W_OK):  # The target may be the root of a volume.
+                folder = os.path.join(folder, name)
+        return os.path.join(folder, f".{name}.{config.appendfilename}.lock")
 
     def follow(self) -> None:
         """Lock what the configuration needs, and release former names. Raises ConfigError."""
