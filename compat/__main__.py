@@ -5,6 +5,26 @@ python -m compat --commands 2000000        until that many commands have been co
 python -m compat --wire                    also run every sequence on a pyredis process
 python -m compat --only ZADD --only ZRANGE generate only these commands
 python -m compat --raft                    run every sequence on a Raft group too, with failovers
+
+Both servers get the sequences in ``corpus/``, and then random ones, in RESP2 and RESP3. pyredis
+runs inside this program, but every fourth random sequence also goes to a process.
+
+Replies must be identical, except for what Redis leaves undefined (``differential/undefined.py``)
+and the deliberate differences (``differential/differences.py``). Values that depend on the clock
+may differ by 2.5 seconds. In the summary, commands with a deliberate difference, and those that are
+not sent, count as not having Redis' reply. A difference that disappears on repetition is attributed
+to timing; a run may have two of those, plus one for every 2,000 sequences. In a report, "small
+limits" means that settings such as hash-max-listpack-entries were lowered.
+
+These are not compared:
+
+- Commands that stop the server, take over the connection or describe the machine.
+  ``differential/generate.py`` lists them, and they have separate tests.
+- The replies to CLIENT LIST and OBJECT FREQ, except for their type.
+- Commands and arguments that Redis 8.8 lacks, such as Valkey's.
+- Requests that ``sent()`` and ``is_defined()`` filter out, such as those that overflow in Redis.
+- Stream entries whose IDs come from the clock, including those of idempotent producers.
+  ``tests/compat/test_newer_servers.py`` checks that they replicate to and from Redis 8.8.
 """
 
 from __future__ import annotations

@@ -8,6 +8,11 @@
 A verdict is "passes", or the class of the exception that fails the test. A fixture must give Redis'
 verdict in every run; for a race, it must fail at least half as often as Redis. On Redis itself each
 bug must show, and each corrected version must pass.
+
+On Redis, independent code injects the faults: a proxy breaks the connections, signals stop the
+processes, and a stall is a real sleep. Programs for one server also run on pyredis' groups, but are
+compared with a single Redis server. pyredis' Sentinels have a failure timeout of 5 s at speed=100,
+and those of Redis 2 s of real time.
 """
 
 from __future__ import annotations

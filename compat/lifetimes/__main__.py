@@ -5,6 +5,12 @@
     python -m compat.lifetimes --seeds 1..20 --itself   Redis compared with Redis
 
 A workload takes about ten seconds. The exit status is 1 if one exceeds a tolerance.
+
+A seed determines an eviction policy and a mix of keys. The measures include the hit rate, the share
+of evicted keys, and the share that have expired but are still in memory. They depend on how many
+keys fit, so each server gets its own maxmemory, and longer names for the kinds of key that are
+cheaper there. Each value of pyredis must lie between those of two Redis servers with 5 % less and
+5 % more room. The tolerances in ``verdict.py`` come from comparing Redis with itself.
 """
 
 from __future__ import annotations

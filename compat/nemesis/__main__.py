@@ -34,6 +34,18 @@ history of some further clients is not linearizable. ``--history`` shows that a 
 history is not linearizable.
 
 A run of Redis fails only if it does not come to its end, since the table then lacks its figures.
+
+Each atomic migration meets a second fault, and its loss is accepted only where the program has seen
+one of those two cases. Two more weaknesses of Redis have an allowance:
+
+- Sentinel promotes a server that has returned empty if no other one answers. So without extensions,
+  the next faults wait until an erased server has copied the data again.
+- A former primary that has missed a move from its shard can return without slots, since these
+  clusters have ``cluster-allow-replica-migration no``. It gets CLUSTER REPLICATE. Any other primary
+  without slots fails the run.
+
+``--modules`` adds writes to JSON documents and time series. ``--keep DIR`` keeps the logs and a
+timeline.
 """
 
 from __future__ import annotations

@@ -5,6 +5,11 @@ python -m compat.recording --explore 3000     choose anew, among these and 3000 
 
 A sequence on which pyredis differs from Redis is printed. If it is new, it is left out.
 Otherwise the recording stays as it is, and the exit status is 1.
+
+The recording has about 1,400 sequences, without the help texts, which belong to Redis' authors.
+``make test`` replays a quarter, and ``pytest tests/compat/test_recording.py`` all. Exploring keeps
+the sequences that cover the most code. Record again after a change of the corpus, of Redis'
+version, or of the requests that reset and inspect the servers. A new command needs no recording.
 """
 
 from __future__ import annotations

@@ -7,6 +7,18 @@
     python -m compat.scenarios --record              run new and changed scenarios on Redis
 
 The exit status is 1 if a scenario is not recorded, or differs without a reason in known.py.
+
+Record on an idle machine. A scenario runs three times, or seven if those results differ. Where
+logged events are compared (a file that you name, and ``more/``), Redis always runs seven times.
+
+    promoted servers  the lab's most frequent result occurs on Redis, and vice versa;
+                      interchangeable replicas count as the same server
+    longest outage    the medians differ by at most 0.6 s plus 15 % of Redis' median
+    lost writes       the medians differ by at most 3 writes plus 30 % of Redis' median
+    logged events     the lab's median lies between Redis' lowest and highest count
+
+The lab may log ``+try-failover`` less often: real messages take longer, so more Sentinels become
+candidates. A difference that disappears with ``--real`` is caused by the simulation.
 """
 
 from __future__ import annotations

@@ -7,6 +7,11 @@
 Redis gets each long load at the rate that pyredis has reached. The exit status is 1 if a figure
 exceeds its limit, or if a case cannot be completed. If Redis exceeds the limit too, pyredis may
 reach twice its figure. ``cases.py`` lists the expected failures. Needs Linux.
+
+A load lasts up to 20 seconds. Meanwhile a *bystander* repeats PING and a BLPOP of 0.1 s; its PING
+may take 0.5 s longer than the load's own clients wait for their turn. The short cases in
+``waits.py`` run at full speed on both servers. The case ``documents`` needs search, which the
+reference lacks. A time of ``inf`` means that the event never happened.
 """
 
 from __future__ import annotations

@@ -16,6 +16,21 @@ status is 0 if that holds, 1 if it does not, and 2 if the tests could not be run
 
 The servers use ports between 13000 and 30000. The slowest files are those of the cluster:
 04-resharding, 12-replica-migration-2 and 12.1-replica-migration-3.
+
+It needs the Debian packages redis-server, redis-tools, tcl and procps, and downloads the tests from
+Debian's source packages. The first line of the output names the folder with the logs.
+
+- A test counts once, also if it is repeated as a setup step or in RESP3. Those that Redis 8.8 fails
+  do not count. If a file aborts or hangs, its remaining tests count as failed.
+- A failed file runs a second time. That result counts, and the report mentions the first.
+- The clients are Redis' own, but ``pyredis check-aof`` takes the place of redis-check-aof.
+- Three files are modified for both servers; ``instances.tcl`` and ``runner.py`` say why.
+  12-master-reboot uses SAVE for BGSAVE, unit/scripting goes on after an error of the script
+  debugger, and unit/latency-monitor has a threshold of 2 ms for 20 ms.
+- For Sentinel, the cluster and replication, keep --jobs within the number of cores. On a busy
+  machine, servers restart too slowly, or an automatic failover gets ahead of a test: a primary that
+  stalls for 3 s while a cluster is created is replaced, and in 11-manual-takeover a replica can be
+  elected before its own TAKEOVER.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ A program fails if it gives up, or loses an acknowledged write. One that fails i
 must fail in every run here, and one that never fails on Redis must never fail here. Nothing else
 may be true of it in every run on one side, and in no run on the other. The groups have their
 default options. The last quarter of the runs take place beside two busy processes.
+
+The events are a crash and a manual failover, with Sentinel and in a cluster. The classes of the
+errors are compared too. Known races differ only if their results are opposite.
 """
 
 from __future__ import annotations

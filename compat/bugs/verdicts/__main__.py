@@ -11,6 +11,10 @@ if a case breaks it, and with ``strict`` pass if and only if no fault harms it o
 The default faults are a lost reply, a dropped connection and a restart at each command, and SCRIPT
 FLUSH before EVALSHA. With ``--faults outage``, the two orders of a program's operations are judged
 as two separate programs.
+
+A result is: unharmed, a connection error, or another failure. No generated program uses a cluster.
+The fault lost-write is a Sentinel failover only in pyredis; on Redis, a single server restarts
+without the write. This needs pytest 9.
 """
 
 from __future__ import annotations
