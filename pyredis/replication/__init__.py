@@ -1,1 +1,32 @@
-"""Keeps the data of replicas identical to that of their primary."""
+"""Keeps the data of replicas identical to that of their primary.
+
+README.md has the terms. The first four files are the algorithm:
+
+    history.py               replication IDs and offsets; the rule for accepting a partial resync
+    backlog.py               the end of the stream, kept for replicas that reconnect
+    replica.py               the replica's state machine: handshake, syncs, acknowledgements
+    primary.py               the primary's side: the stream and the answer to PSYNC
+    outcomes.py              the outputs of the state machine
+    handshake_context.py     the settings and offsets that it reads
+    transfer.py              the framing of a snapshot on the link
+    full_sync.py             a full sync on the server that receives it, and what follows it
+    incoming_snapshot.py     receiving and loading a snapshot, with or without a temporary file
+    incoming_stream.py       executing the primary's commands; which bytes count for the offset
+    attached_replica.py      the state that a primary keeps for each replica
+    downstream/snapshots.py  when a snapshot starts, who shares it, and how it is sent
+    downstream/diskless.py   snapshots sent straight to the replicas
+    downstream/acks.py       which replicas count for WAIT and min-replicas-to-write
+    downstream/timers.py     pings, timeouts and the expiry of an unused backlog
+    downstream/refusals.py   the log messages for a refused partial resync
+    downstream/memory.py     the memory of the backlog and of the replicas' buffers
+    failover.py              the FAILOVER command
+    copies.py                which copy Sentinel's ``best-copy`` promotes, and how long it waits
+    guard/                   the startup guard: a primary takes lost data back from a replica
+    divergence.py            how a replica stops at a command that fails
+    markers.py               the file in which it keeps that state
+    saved_history.py         the replication ID and offset in an RDB file
+    local_expiry.py          expiration of keys whose TTL was set on a writable replica
+    role.py                  ``Replication``, which connects these and changes the server's role
+
+``data/keyspace/own_writes.py`` detects writes on a replica that did not come from its primary.
+"""
