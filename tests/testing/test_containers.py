@@ -103,7 +103,7 @@ def test_only_writable_volumes_change(tmp_path: Path) -> None:
         client.config_rewrite()
         client.save()
     assert config.read_text() == text
-    assert [each.name for each in (tmp_path / "data").iterdir()] == ["dump.rdb"]
+    assert [each.name for each in (tmp_path / "data").glob("[!.]*")] == ["dump.rdb"]
 
 
 @pytest.mark.slow

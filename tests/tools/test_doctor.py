@@ -244,7 +244,9 @@ def test_sentinel_group_is_found_from_any_member(
         directives=["masterauth one", "maxmemory 50mb"],
         options=["auth-pass mymaster one"],
     ) as group:
-        expected = {"too-few-sentinels", "shared-host", "empty-restart", "split-brain"}
+        expected = {"too-few-sentinels", "shared-host", "split-brain"}
+        if programs[0] != local.PYREDIS:  # which has the startup guard
+            expected.add("empty-restart")
         login = "--pass", "one", "--sentinel-pass", "two"
         for member in (group.servers[1], group.sentinels[0]):
             assert doctor(member, *login, servers=4) == expected
