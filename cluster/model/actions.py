@@ -31,6 +31,8 @@ AWAIT_ADDRESS: Final = ReplicateFrom("", 0)
 class StopReplicating(NamedTuple):
     """An action: stop replicating and become a primary, keeping the data."""
 
+    was_primary: bool = False  # before its restart, which its outdated ``nodes.conf`` did not show
+
 
 class PauseWrites(NamedTuple):
     """An action: add nothing to the replication stream for this long, or until ``ResumeWrites``."""

@@ -28,7 +28,7 @@ def become_primary(cluster: Cluster, slots: int, config_epoch: int, reason: Role
     """Make this node a primary that claims ``slots`` with ``config_epoch``."""
     set_primary_of(cluster, cluster.myself, None)
     epochs.set_own_config_epoch(cluster, config_epoch)
-    cluster.role_changed(StopReplicating())
+    cluster.role_changed(StopReplicating(was_primary=reason is RoleReason.RESUMED_CLAIM))
     cluster.assign(slots, cluster.myself)
     cluster.emit(RoleChanged(None, reason))
 

@@ -277,7 +277,11 @@ class Service(StateMachineComponent):
             replication.suspend("the address of the primary is not known")
 
     def _stop_replicating(self, action: StopReplicating) -> None:
-        self.node.replication.unfollow()
+        replication = self.node.replication
+        has_started_as_replica = action.was_primary and replication.address is not None
+        replication.unfollow()
+        if has_started_as_replica:
+            replication.guard.open_late()
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine

@@ -414,3 +414,25 @@ def test_a_saved_fail_flag_makes_only_redis_request_votes_against_a_healthy_prim
     """
     decisions = run(text).nodes["a2"].decisions
     assert sum(type(each).__name__ == "ElectionStarted" for _, each in decisions) == requests
+
+
+@pytest.mark.sample(1)
+@pytest.mark.parametrize("persistence", ['save ""', "save 3600 1", "appendonly yes"])
+def test_a_promoted_node_that_restarts_from_its_old_file_takes_its_data_back(
+    persistence: str,
+) -> None:
+    """Its full disk has kept it from recording its promotion, so it starts as a replica."""
+    run(f"""
+        set ha-extensions all
+        set startup-guard yes
+        config b2: {persistence}
+        load w to slot 5461 rate 20 from 2s until 4s
+        at 3s b2: SAVE
+        at 5s fill-disk b2
+        at 5001ms b2: CLUSTER FAILOVER
+        at 5700ms kill b2
+        at 5740ms start b2
+        at 9s free-disk b2
+        expect lost-writes == 0
+        end 20s
+    """)

@@ -135,6 +135,18 @@ class StartupGuard:
             engine.log("warning", f"After this restart, startup-guard {EXPLANATIONS['waiting']}.")
         self._update_record()
 
+    def open_late(self) -> None:
+        """Open the guard of a primary that has started as a replica, because its files are old.
+
+        They have nothing of its time as the primary, so it counts as having started empty.
+        """
+        engine = self._engine
+        self._started_ms, self._dirty_at_start = engine.monotonic_ms, engine.ks.dirty
+        self._is_open = self._started_empty = True
+        self._trusts_aof = False
+        if self._is_active():
+            self._hold(HOLD_MS)
+
     def _may_lack_data(self) -> bool:
         before, aof = self._before, self._aof
         has_aof = self._config.appendonly and not aof.began_with_snapshot
