@@ -217,8 +217,12 @@ class Terminal:
     def until(self, text: str) -> str:
         """Return the output up to and including a text."""
         shown = ""
-        while text not in shown:
-            shown += os.read(self._terminal, 1 << 16).decode()
+        try:
+            while text not in shown:
+                shown += os.read(self._terminal, 1 << 16).decode()
+        except BaseException as error:  # such as the test's timeout
+            error.add_note(f"Waiting for {text!r}, the terminal has shown {shown!r}")
+            raise
         return shown.replace("\r\n", "\n")
 
     def type(self, text: str) -> None:
