@@ -133,3 +133,24 @@ def test_create_names_the_cure_for_a_mixed_cluster_with_a_password(
         for node in group[::2]:
             node(*OPEN_BUS.split())
         assert main(create, "pyredis") == 0
+
+
+@pytest.mark.slow
+def test_check_names_the_password_of_a_node_that_is_shut_out(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with nodes(tmp_path, [OURS, OURS], "enable-debug-command yes") as (one, other):
+        one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+        one("CLUSTER", "MEET", other.host, other.port)
+        settle([one, other])
+        one("CONFIG", "SET", "requirepass", "word")
+        one("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL")
+        for has_begun in (
+            lambda: b"bus" in one("CLUSTER", "WHY"),
+            lambda: b"fail" in other("CLUSTER", "NODES"),
+        ):
+            wait_until(has_begun, 20, "the node is shut out")
+            assert main(["cluster", "check", place(one), "-a", "word"], "pyredis") == 1
+            output = " ".join(capsys.readouterr().out.split())
+            assert "the same requirepass" in output
+            assert "bus ports" not in output

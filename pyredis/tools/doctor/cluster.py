@@ -12,6 +12,7 @@ from pyredis.base.quorum import majority
 from pyredis.cluster.model.slots import describe, of
 from pyredis.local.addresses import is_ip
 from pyredis.protocol.client.blocking import ClientError, ResponseError
+from pyredis.protocol.client.replies import text
 from pyredis.protocol.nodes import Line
 from pyredis.tools.cluster.open_slots import STAGES, diagnose, opened
 from pyredis.tools.cluster.tasks import Stuck, stuck_tasks
@@ -43,10 +44,12 @@ def examine(survey: Survey, entry: Server, *, checks_failover: bool = True) -> I
             yield unchecked(f"The view of {server.name}", failure)
     seen_up = [line for line in others if _is_up(line)]
     yield from survey.absentees(_address(survey, line) for line in seen_up)
+    refusals = [*_bus_refusals(survey, views)]
+    yield from refusals
     hidden = [line for line in seen_up if survey.find(_address(survey, line)) not in views]
     if any(line.slots for line in hidden):
         return  # without the view of a running primary, its slots and its vote would seem lost
-    yield from view_faults([*views.values()])
+    yield from view_faults([*views.values()], is_bus_refused=bool(refusals))
     yield from _stuck_migrations(survey, views)
     yield from _open_slots(survey, views)
     if checks_failover:
@@ -130,7 +133,27 @@ def _unreached_followers(
 # Present faults
 
 
-def view_faults(views: list[View]) -> Iterator[Finding]:
+def _bus_refusals(survey: Survey, views: Views) -> Iterator[Finding]:
+    """Yield why nodes refuse peers on the bus, if running nodes are not all connected."""
+    running = {view.myself.id for view in views.values()}
+    lines = (line for view in views.values() for line in view.lines.values())
+    if all(_is_up(line) for line in lines if line.id in running):
+        return  # Whoever is refused is no member.
+    for server in views:
+        try:
+            reply = survey.clients[server].call("CLUSTER", "WHY")
+        except ClientError:
+            continue  # Redis lacks the command, and a restricted user may lack the right.
+        if b"bus" in reply:
+            cause, _, cure = text(reply[reply.index(b"bus") + 1]).partition(". ")
+            yield error(
+                f"{server.name} refuses a link on the cluster bus: {cause}.",
+                "A node that is shut out counts as failed, and cannot vote or take over.",
+                cure,
+            )
+
+
+def view_faults(views: list[View], *, is_bus_refused: bool = False) -> Iterator[Finding]:
     """Yield the faults that the views of the running nodes show."""
     if missing := uncovered(views):
         yield error(
@@ -147,7 +170,8 @@ def view_faults(views: list[View]) -> Iterator[Finding]:
             "They agree within seconds if they reach each other on the cluster bus.",
             "split-brain",
         )
-    yield from _disagreements(views)
+    if not is_bus_refused:  # Otherwise they follow from the refusal, which has its own cure.
+        yield from _disagreements(views)
     yield from _lost_members(views)
 
 
@@ -164,10 +188,10 @@ def _disagreements(views: list[View]) -> Iterator[Finding]:
                 name for name, line in lines.items() if line and line.slots != subject.slots
             ],
         }
-        for text, names in mistakes.items():
+        for mistake, names in mistakes.items():
             if names:
                 yield warning(
-                    f"{subject.address} {text} {', '.join(names)}.",
+                    f"{subject.address} {mistake} {', '.join(names)}.",
                     "Clients are redirected to the wrong node, or a healthy primary is replaced.",
                     "If this lasts, check that the nodes reach each other's cluster bus ports.",
                     "wrong-address",
