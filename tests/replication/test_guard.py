@@ -2,81 +2,28 @@
 
 from __future__ import annotations
 
-import errno
 import random
-from typing import Any
 
 import pytest
 
 from pyredis.replication.guard.guard import DOUBT_MS, HOLD_MS, RETRIES_MS, YOUNG_MS
 from pyredis.replication.role import Hooks
-from tests.support.group import Group, Member
-
-RECORD = "replication-6379.json"
-DISCARDED = "discarded-6379.rdb"
-RECOVERY_MS = 4500  # a reconnection, the wait for other offers, the request, and a reconnection
-LIKE_REDIS = {"startup_guard": "no"}  # Such a replica neither offers nor sends its data.
-LOSSES = ("empty", "old snapshot", "folder")
-
-
-def group_of(replicas: int, **settings: Any) -> tuple[Group, Member, list[Member]]:
-    """Return a group, its primary, and its synchronized replicas, which have the ``settings``."""
-    group = Group()
-    primary = group.add("primary")
-    address = primary.host, primary.port
-    others = [group.add(f"r{n}", replicaof=address, **settings) for n in range(replicas)]
-    group.wait_for_links()
-    return group, primary, others
-
-
-def fill(primary: Member, loss: str = "empty") -> bytes:
-    """Write keys that a crash loses, and return the digest of the data."""
-    primary("SET", "deleted", 1)
-    if loss == "old snapshot":
-        primary("SAVE")
-    primary.client.pipeline("DEL deleted", "SET k 1", "SELECT 3", "RPUSH list a b", "SELECT 0")
-    return primary.digest()
-
-
-def crash(member: Member, loss: str = "empty") -> None:
-    member.kill()
-    if loss == "folder":
-        member.disk.restore({})
-    member.log.clear()
-    member.boot()
-
-
-def stall_the_copy(primary: Member, replica: Member) -> None:
-    """Crash the primary, and wait until it asks the replica for a snapshot that never comes."""
-    replica.children.read_stream = lambda size: None
-    replica.children.watch_stream = lambda on_readable: None
-    crash(primary)
-    primary.group.wait_until(lambda: state(primary) == "copying", 2000)
-
-
-def state(member: Member) -> str:
-    return member.info().get("startup_guard", "")
-
-
-def is_loading(reply: object) -> bool:
-    return isinstance(reply, bytes) and reply.startswith(b"LOADING startup-guard")
-
-
-def recover(group: Group, digest: bytes, limit_ms: int = RECOVERY_MS) -> None:
-    group.wait_for_links(limit_ms)
-    assert {each.digest() for each in group.members if each.up} == {digest}
-
-
-def discarded(member: Member) -> bytes | None:
-    """Return the digest of the data that a server has set aside, or None if there is no file."""
-    if (data := member.disk.files().get(DISCARDED)) is None:
-        return None
-    reader = Group().add("reader")
-    reader.kill()
-    reader.disk.restore({"dump.rdb": data})
-    reader.boot()
-    return reader.digest()
-
+from tests.replication.guarded import (
+    DISCARDED,
+    LIKE_REDIS,
+    LOSSES,
+    RECORD,
+    RECOVERY_MS,
+    crash,
+    discarded,
+    fill,
+    group_of,
+    is_loading,
+    recover,
+    stall_the_copy,
+    state,
+)
+from tests.support.group import Group
 
 # The data comes back
 
@@ -711,83 +658,3 @@ def test_redis_waits_for_a_new_primary_only_with_a_history_and_not_for_long(
         return peer.raw().startswith(b"+FULLRESYNC")
 
     assert group.wait_until(is_served) == wait_ms
-
-
-# The record, and the warnings without the guard
-
-
-def test_the_record_exists_only_with_replication_and_the_guard() -> None:
-    assert not Group().add("alone").disk.files()
-    group, primary, _ = group_of(1)
-    assert primary.disk.exists(RECORD)
-    primary("CONFIG", "SET", "startup-guard", "no")
-    group.wait(100)
-    assert not primary.disk.exists(RECORD)
-
-
-@pytest.mark.parametrize("text", [b"", b"[1]", b'{"replicas": 2}', b'{"other": 1}', b"\xff"])
-def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes) -> None:
-    group, primary, _ = group_of(1)
-    digest = fill(primary)
-    primary.disk.overwrite(RECORD, text)
-    crash(primary)
-    assert primary.logged(f"ignoring {RECORD}")
-    recover(group, digest)
-
-
-def test_a_failover_waits_for_no_sync_of_the_record() -> None:
-    group, primary, (promoted, other) = group_of(2)
-    primary.kill()
-    for member in (promoted, other):
-        member.disk.faults["sync_directory"] = member.disk.faults["sync"] = errno.EIO
-    promoted("REPLICAOF", "NO", "ONE")
-    other.follow(promoted)
-    group.wait_for_links()
-    for member in (promoted, other):
-        assert not member.logged("cannot write")
-        assert promoted.position[0].encode() in member.disk.files()[RECORD]
-
-
-@pytest.mark.parametrize("tail", [b"", b'\n{"primary": "", "repl'])
-def test_the_record_of_a_promotion_survives_a_power_cut(tail: bytes) -> None:
-    group, primary, (promoted, other) = group_of(2)
-    primary.kill()
-    promoted("REPLICAOF", "NO", "ONE")
-    other.follow(promoted)
-    digest = fill(promoted, "old snapshot")
-    promoted.disk.finish_syncs()
-    promoted.disk.power_cut(random.Random(1))
-    promoted.disk.overwrite(RECORD, promoted.disk.files()[RECORD] + tail)
-    del promoted.settings["replicaof"]
-    crash(promoted)
-    recover(group, digest)
-
-
-def test_the_record_does_not_grow_for_ever() -> None:
-    group, primary, _ = group_of(1)
-    for _ in range(100):
-        primary("DEBUG", "CHANGE-REPL-ID")
-        group.wait(100)
-    assert len(primary.disk.files()[RECORD]) < 17_000
-
-
-def test_a_record_that_cannot_be_written_is_reported_once() -> None:
-    group = Group()
-    primary = group.add("primary")
-    primary.disk.faults["create"] = errno.EACCES
-    for name in ("one", "two"):
-        group.add(name).follow(primary)
-    group.wait_for_links()
-    assert sum(f"cannot write {RECORD}" in line for line in primary.log) == 1
-
-
-def test_without_the_guard_the_data_is_lost_with_two_warnings() -> None:
-    group = Group()
-    primary, replica = group.pair(**LIKE_REDIS)
-    assert sum("persistence is off" in line for line in primary.log) == 1
-    assert not primary.logged("will lose its data")
-    fill(primary)
-    crash(primary)
-    group.wait_for_links(1500)
-    assert primary.logged("The replica will lose its data")
-    assert replica("DBSIZE") == 0

@@ -35,7 +35,7 @@ from pyredis.protocol.resp import Error, Reply
 from pyredis.replication.guard.give_back import GIVES_BACK, GIVES_NOTHING, HAS_YOUR_KEYS
 from pyredis.replication.guard.origin import Origin
 from pyredis.replication.guard.record import Record, RecordFile
-from pyredis.replication.guard.set_aside import SET_ASIDE, set_aside
+from pyredis.replication.guard.set_aside import SET_ASIDE, keep_snapshot, set_aside
 from pyredis.replication.history import NO_OFFSET, NO_REPLID, Refusal
 
 if TYPE_CHECKING:
@@ -95,6 +95,7 @@ class StartupGuard:
         self._is_open = False
         self._started_ms = 0
         self._started_empty = False
+        self._is_placed = False  # The snapshot is not the one that the last process has left.
         self._dirty_at_start = 0
         self._before = Record()  # what the last process has recorded
         self._loaded = (NO_REPLID, NO_OFFSET)  # the history of the snapshot
@@ -119,13 +120,14 @@ class StartupGuard:
         self.origin.start()
         self._owns_snapshot = bool(self._config.save)
         self._note_snapshot()
-        self._replication.saver.on_saved.append(self._note_snapshot)
+        self._replication.saver.on_saved.append(self._on_saved)
         self._config.subscribe(("dir", "dbfilename"), self._note_snapshot)
         engine.cron_jobs.append(self._cron)
         self._aof.on_state_change.append(self._on_aof_change)
         self._started_ms, self._dirty_at_start = engine.monotonic_ms, engine.ks.dirty
         self._started_empty = not any(db.data for db in engine.ks.dbs)
-        self._before = self._file.record
+        before = self._before = self._file.record
+        self._is_placed = self._own_stamp not in (0, before.saved_stamp, before.sync_stamp)
         self._loaded = history.replid2, history.second_offset - 1
         may_lack_data = self._may_lack_data()
         self._trusts_aof = self._config.appendonly and not may_lack_data
@@ -177,6 +179,11 @@ class StartupGuard:
             if not self._owns_snapshot or self._replication.saver.running is not None:
                 self._note_snapshot()
             self._file.save(record._replace(exit_offset=end, exit_stamp=self._own_stamp), wait=True)
+
+    def _on_saved(self) -> None:
+        self._note_snapshot()
+        if self._file.record.replid:
+            self._update_record()
 
     def _note_snapshot(self) -> None:
         self._own_stamp = self._file.snapshot_stamp()
@@ -287,6 +294,9 @@ class StartupGuard:
                 f"This node has lost data in a restart, and copies it back from {replica.name}. "
                 "To discard that data instead, start this node with startup-guard no.",
             )
+            if self._is_placed:
+                self._is_placed = False
+                keep_snapshot(self._replication.saver)
             if self._has_writes() and self._dirty_set_aside != self._engine.ks.dirty:
                 self._dirty_set_aside = self._engine.ks.dirty
                 set_aside(self._replication.saver, "The data with the writes since the restart")
@@ -448,6 +458,7 @@ class StartupGuard:
                 replid=history.replid,
                 replid2=history.replid2,
                 fork_offset=history.second_offset - 1,
+                saved_stamp=self._own_stamp,
                 aof_end=self._aof.stopped_at,
             )
             self._file.save(record)

@@ -34,6 +34,7 @@ class Record(NamedTuple):
     replid: str = ""  # of its stream
     replid2: str = ""  # of the stream from which that has forked
     fork_offset: int = 0  # the last byte that the two streams share
+    saved_stamp: int = 0  # the ``Disk.stamp`` of the snapshot that it has last loaded or saved
     exit_offset: int = NO_OFFSET  # the end of the stream, if the process has exited in order
     exit_stamp: int = 0  # the ``Disk.stamp`` of the snapshot at that exit
     aof_end: str = ""  # of an AOF that has stopped, and so lacks the rest of the stream

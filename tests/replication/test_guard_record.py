@@ -1,0 +1,95 @@
+"""The record of the startup guard, and the warnings without the guard."""
+
+from __future__ import annotations
+
+import errno
+import random
+
+import pytest
+
+from tests.replication.guarded import (
+    LIKE_REDIS,
+    RECORD,
+    crash,
+    fill,
+    group_of,
+    recover,
+)
+from tests.support.group import Group
+
+
+def test_the_record_exists_only_with_replication_and_the_guard() -> None:
+    assert not Group().add("alone").disk.files()
+    group, primary, _ = group_of(1)
+    assert primary.disk.exists(RECORD)
+    primary("CONFIG", "SET", "startup-guard", "no")
+    group.wait(100)
+    assert not primary.disk.exists(RECORD)
+
+
+@pytest.mark.parametrize("text", [b"", b"[1]", b'{"replicas": 2}', b'{"other": 1}', b"\xff"])
+def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes) -> None:
+    group, primary, _ = group_of(1)
+    digest = fill(primary)
+    primary.disk.overwrite(RECORD, text)
+    crash(primary)
+    assert primary.logged(f"ignoring {RECORD}")
+    recover(group, digest)
+
+
+def test_a_failover_waits_for_no_sync_of_the_record() -> None:
+    group, primary, (promoted, other) = group_of(2)
+    primary.kill()
+    for member in (promoted, other):
+        member.disk.faults["sync_directory"] = member.disk.faults["sync"] = errno.EIO
+    promoted("REPLICAOF", "NO", "ONE")
+    other.follow(promoted)
+    group.wait_for_links()
+    for member in (promoted, other):
+        assert not member.logged("cannot write")
+        assert promoted.position[0].encode() in member.disk.files()[RECORD]
+
+
+@pytest.mark.parametrize("tail", [b"", b'\n{"primary": "", "repl'])
+def test_the_record_of_a_promotion_survives_a_power_cut(tail: bytes) -> None:
+    group, primary, (promoted, other) = group_of(2)
+    primary.kill()
+    promoted("REPLICAOF", "NO", "ONE")
+    other.follow(promoted)
+    digest = fill(promoted, "old snapshot")
+    promoted.disk.finish_syncs()
+    promoted.disk.power_cut(random.Random(1))
+    promoted.disk.overwrite(RECORD, promoted.disk.files()[RECORD] + tail)
+    del promoted.settings["replicaof"]
+    crash(promoted)
+    recover(group, digest)
+
+
+def test_the_record_does_not_grow_for_ever() -> None:
+    group, primary, _ = group_of(1)
+    for _ in range(100):
+        primary("DEBUG", "CHANGE-REPL-ID")
+        group.wait(100)
+    assert len(primary.disk.files()[RECORD]) < 17_000
+
+
+def test_a_record_that_cannot_be_written_is_reported_once() -> None:
+    group = Group()
+    primary = group.add("primary")
+    primary.disk.faults["create"] = errno.EACCES
+    for name in ("one", "two"):
+        group.add(name).follow(primary)
+    group.wait_for_links()
+    assert sum(f"cannot write {RECORD}" in line for line in primary.log) == 1
+
+
+def test_without_the_guard_the_data_is_lost_with_two_warnings() -> None:
+    group = Group()
+    primary, replica = group.pair(**LIKE_REDIS)
+    assert sum("persistence is off" in line for line in primary.log) == 1
+    assert not primary.logged("will lose its data")
+    fill(primary)
+    crash(primary)
+    group.wait_for_links(1500)
+    assert primary.logged("The replica will lose its data")
+    assert replica("DBSIZE") == 0
