@@ -20,7 +20,7 @@ import builtins
 import contextlib
 import sys
 from _thread import LockType
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
 from types import ModuleType
 from typing import Any, Final
@@ -50,6 +50,7 @@ get_ident: Final[Callable[[], int]] = _THREAD["get_ident"]
 allocate_lock: Final[Callable[[], LockType]] = _THREAD["allocate_lock"]
 _LOCK: Final = _THREAD["RLock"]()
 _unpatched_threads: Final[list[int]] = []  # at most one
+_full_searches: Final[list[contextlib.ExitStack]] = []  # the one in effect, if any
 
 
 class _UnpatchedModule(ModuleType):
@@ -79,20 +80,27 @@ def unpatched(*only: str) -> Iterator[None]:
         if not _unpatched_threads:
             _unpatched_threads.append(get_ident())
             undo.callback(_unpatched_threads.clear)
-        for module in [_MODULES[name] for name in only] or _NAMESPACES:
-            if type(module) is ModuleType and vars(module) != _NAMESPACES[module]:
-                module.__class__ = _UnpatchedModule
-                undo.callback(setattr, module, "__class__", ModuleType)
-        # These names are not looked up through their module, so they have to be replaced.
-        for name in ("__import__", "open"):
-            if vars(builtins)[name] is not _NAMESPACES[builtins][name]:
-                _replace(vars(builtins), name, _by_thread(name), undo)
-        if not only:
-            for name, module in _MODULES.items():
-                if sys.modules.setdefault(name, module) is not module:
-                    _replace(sys.modules, name, module, undo)
-            undo.callback(_note_new_modules, set(sys.modules))
+        if not _full_searches:  # Imports nest, and one search serves them all.
+            _hide_patches([_MODULES[name] for name in only] or _NAMESPACES, undo)
+            if not only:
+                _full_searches.append(undo)
+                undo.callback(_full_searches.clear)
+                for name, module in _MODULES.items():
+                    if sys.modules.setdefault(name, module) is not module:
+                        _replace(sys.modules, name, module, undo)
+                undo.callback(_note_new_modules, set(sys.modules))
         yield
+
+
+def _hide_patches(modules: Iterable[ModuleType], undo: contextlib.ExitStack) -> None:
+    for module in modules:
+        if type(module) is ModuleType and vars(module) != _NAMESPACES[module]:
+            module.__class__ = _UnpatchedModule
+            undo.callback(setattr, module, "__class__", ModuleType)
+    # These names are not looked up through their module, so they have to be replaced.
+    for name in ("__import__", "open"):
+        if vars(builtins)[name] is not _NAMESPACES[builtins][name]:
+            _replace(vars(builtins), name, _by_thread(name), undo)
 
 
 def _by_thread(name: str) -> Callable[..., Any]:
