@@ -10,7 +10,8 @@ from pyredis.cluster.rules import claims
 from tests.cluster.migration_group import FIRST, LAST, Shards, assert_moved, cluster_info, key
 
 
-def test_a_target_that_has_restarted_empty_imports_after_its_data_is_back() -> None:
+def test_a_target_that_has_restarted_empty_imports_only_after_its_data_is_back() -> None:
+    """Like any load of a dataset, the copy from its replica cancels an import that waits."""
     shards = Shards(replicas=True)
     names = shards.fill()
     shards.target.kill()
@@ -21,6 +22,8 @@ def test_a_target_that_has_restarted_empty_imports_after_its_data_is_back() -> N
     assert not shards.target.stored
     shards.refusing.clear()
     shards.wait(3000)
+    assert (shards.target.state, shards.source.stored) == ("canceled", names)
+    shards.move()
     assert (shards.target.state, shards.target.stored) == ("completed", names)
 
 

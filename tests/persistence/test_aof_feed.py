@@ -280,8 +280,8 @@ def test_an_fsync_that_cannot_start_rejects_writes(monkeypatch: pytest.MonkeyPat
 def test_an_internal_error_in_a_flush_exits(policy: str, monkeypatch: pytest.MonkeyPatch) -> None:
     sim = server(appendfsync=policy)
     monkeypatch.setattr(sim.node.aof.feed, "flush", Mock(side_effect=MemoryError))
-    with pytest.raises(MemoryError):
-        sim.node.aof.flush()
+    with contextlib.suppress(MemoryError):
+        sim("SET", "unwritten", 1)
     assert sim.engine.exit_status == 1
 
 
