@@ -87,6 +87,8 @@ def cached(
         TypeError: The cache does not suit the function, ``name`` is needed, or an option is unknown
             or has the wrong type. A call raises it if ``key`` is needed.
         ValueError: ``name`` contains ``(``, or an option is out of range.
+        OverloadError: In a call, ``max_misses`` is reached or ``wait`` is exceeded.
+        SerializationError: In a call, the result cannot be serialized and read back.
     """
     if not isinstance(cache, Cache | AsyncCache):
         raise TypeError("cached needs a cache, as in @cached(cache).")

@@ -89,7 +89,7 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
         aof.feed.flush_and_sync()
         aof.files.read()
         if aof.files.manifest.empty:
-            raise LoadError("There is no append-only file to load.")
+            raise Error("ERR There is no append-only file to load.")
         loader.functions.put_all([], Policy.FLUSH)
         loading = AofLoading(loader, folder, aof.files.manifest)
         loader.set_loading(loading)  # clients may be served during a slow script in the AOF

@@ -277,12 +277,13 @@ def test_an_fsync_that_cannot_start_rejects_writes(monkeypatch: pytest.MonkeyPat
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec", "no"])
+@pytest.mark.plants_defect
 def test_an_internal_error_in_a_flush_exits(policy: str, monkeypatch: pytest.MonkeyPatch) -> None:
     sim = server(appendfsync=policy)
     monkeypatch.setattr(sim.node.aof.feed, "flush", Mock(side_effect=MemoryError))
     with contextlib.suppress(MemoryError):
-        sim("SET", "unwritten", 1)
-    assert sim.engine.exit_status == 1
+        sim.client.send("SET", "unwritten", 1)
+    assert (sim.engine.exit_status, sim.client.session.out) == (1, [])
 
 
 def test_full_disk_rejects_writes_until_space_is_freed() -> None:

@@ -177,7 +177,7 @@ def is_same_student(typed: str, listed: str) -> bool:
 def _spellings(name: str) -> set[str]:
     """Return the letters of a name, beginning with each of its words, as ASCII may spell them."""
     name = unicodedata.normalize("NFC", name.casefold()).replace(",", " ")
-    found = set()
+    found: set[str] = set()
     for table in ({}, _TWO_LETTERS):
         plain = unicodedata.normalize("NFKD", name.translate(table)).translate(_PLAIN_LETTERS)
         words = ["".join(filter(str.isalnum, word)) for word in plain.split(None, _NAME_WORDS_MAX)]

@@ -164,7 +164,10 @@ class AofLoading:
         return self._engine.clock_ns() >= self._until_ns
 
     def truncate(self, name: str, size: int) -> None:
-        """Truncate the AOF file ``name`` to ``size`` bytes and fsync it. Raises OSError."""
+        """Truncate the AOF file ``name`` to ``size`` bytes and fsync it.
+
+        Raises OSError, or AofError if the part that is cut off cannot be kept.
+        """
         if self._engine.config.startup_guard:
             self._keep_tail(name, size)
         with contextlib.closing(self._disk.append(name)) as output:

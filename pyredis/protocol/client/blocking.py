@@ -235,7 +235,10 @@ class Client:
         return self.exchange(b"".join(encoded), len(encoded))
 
     def exchange(self, requests: bytes, count: int) -> list[Reply]:
-        """Do what ``pipeline`` does, for ``count`` requests that are already encoded."""
+        """Do what ``pipeline`` does, for ``count`` requests that are already encoded.
+
+        Raises TransportError if the connection fails.
+        """
         try:
             self._connection.socket.sendall(requests)
         except OSError as error:
