@@ -148,8 +148,10 @@ class OpenSlots(Extension):
         self._lost &= cluster.transit_slots
         if not self._lost or primary.header is None or primary.header.slots & self._lost:
             return
-        has_noticed = (primary.last_message_ms or 0) >= self._lost_ms + DELETION_MS
-        # A primary with offset 0 has restarted empty, so it has sent us no deletions.
-        if has_noticed and cluster.server.offset() >= primary.offset > 0:
+        heard_ms = primary.last_message_ms or 0
+        has_noticed = heard_ms >= self._lost_ms + DELETION_MS
+        # The offset of a primary that has restarted belongs to a stream that we do not receive.
+        is_streaming = cluster.server.has_streamed_since(heard_ms)
+        if has_noticed and is_streaming and cluster.server.offset() >= primary.offset > 0:
             cluster.end_transit(self._lost)
             self._lost = 0

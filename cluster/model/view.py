@@ -74,6 +74,9 @@ class ServerQueries(Protocol):
     def guard_state(self) -> str:
         """Return what ``startup-guard`` does on this primary; "" if it refuses nobody."""
 
+    def has_streamed_since(self, time_ms: int) -> bool:
+        """Return whether this replica's link is up, and has had data since that time."""
+
     def silence_ms(self) -> int | None:
         """Return how long this replica's primary has been silent; None if it was never reached."""
 

@@ -370,6 +370,11 @@ class Service(StateMachineComponent):
         is_loading = self.engine.loading and replication.address is not None
         return replication.history.offset if self._copy.poll_complete() and not is_loading else 0
 
+    def has_streamed_since(self, time_ms: int) -> bool:
+        """Return whether this replica's link is up, and has had data since that time."""
+        replica = self.node.replication.replica
+        return replica.link_up and replica.last_io_ms >= time_ms
+
     def guard_state(self) -> str:
         """Return what ``startup-guard`` does on this primary; "" if it refuses nobody."""
         return self.node.replication.guard.state

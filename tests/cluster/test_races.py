@@ -11,8 +11,10 @@ from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.simulator import Runner
 from tests.cluster.rig import SLOT_0
 from tests.cluster.scenes import CLUSTER, run
+from tests.lab.campaigns import drawn
 from tests.soak import harm
 from tests.support.scenarios import parse_demanding
 
@@ -436,3 +438,11 @@ def test_a_promoted_node_that_restarts_from_its_old_file_takes_its_data_back(
         expect lost-writes == 0
         end 20s
     """)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [7044, 7164])
+def test_the_offset_of_a_restarted_primary_proves_no_deletion(seed: int) -> None:
+    """In these runs, a source restarts before its replica has the deletions of a lost slot."""
+    outcome = Runner(CLUSTERS).run(drawn("cluster", seed, has_defaults=True), seed)
+    assert outcome.succeeded, outcome.violations[0]

@@ -91,6 +91,9 @@ class StubServer:
     def offset(self) -> int:
         return self.written
 
+    def has_streamed_since(self, time_ms: int) -> bool:
+        return self.has_synced and self.last_contact_ms >= time_ms
+
     def guard_state(self) -> str:
         return ""
 
