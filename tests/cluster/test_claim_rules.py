@@ -172,6 +172,7 @@ def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary(
     rig.primary_a.offset = 7
     rig.receive(rig.primary_a, PONG)
     rig.server.written = rig.primary_a.offset - lag_bytes
+    rig.server.last_contact_ms = rig.now
     rig.extension(OpenSlots).advance()
     assert rig.cluster.transit_slots == in_transit
 
