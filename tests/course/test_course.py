@@ -236,7 +236,7 @@ def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem
             "config n1: repl-backlog-size 1mb",
             "of n1 is 1048576, but should be at most 81920",
         ),
-        ("empty-restart", "at 5s start n1", "+promoted-slave is 0, but should be 1"),
+        ("empty-restart", "at 5s start n1", "promoted replicas is 0, but should be 1"),
         ("quorum", "set down-after 9500ms", "but should be less than 9s"),
         (
             "linearizability",
