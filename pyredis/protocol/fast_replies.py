@@ -1,8 +1,8 @@
 """Faster encoders for three long replies: strings, members with scores, and stream entries.
 
 Read ``resp.encode_into`` first, which encodes one value at a time. Each function here returns the
-same bytes as that would for nested lists. It collects the pieces of the whole reply in one loop,
-takes their headers from tables, and joins them once.
+same bytes as that would for nested lists. It collects the pieces of the reply in a loop, takes
+their headers from tables, and joins many at once.
 """
 
 from __future__ import annotations
@@ -92,10 +92,14 @@ def scored(entries: Sequence[tuple[float, bytes]], resp3: bool) -> bytes:
     return b"".join(pieces)
 
 
-def records(entries: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> bytes:
-    """Return the array of these stream entries, each an ID and its fields and values."""
+def records(entries: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> list[bytes]:
+    """Return the array of these stream entries, each an ID and its fields and values, in chunks."""
+    chunks = []
     pieces = [b"*%d" % len(entries)]
     for entry_id, fields in entries:
+        if len(pieces) >= _CHUNK_ITEMS:  # joining needs 80 bytes of memory for each piece
+            chunks.append(b"".join(pieces))
+            pieces.clear()
         size = len(entry_id)
         count = len(fields)
         pieces.append(b"\r\n*2")
@@ -107,4 +111,5 @@ def records(entries: Sequence[tuple[bytes, tuple[bytes, ...]]]) -> bytes:
             pieces.append(_NEXT_HEADS[size] if size < SMALL else b"\r\n$%d\r\n" % size)
             pieces.append(word)
     pieces.append(_CRLF)
-    return b"".join(pieces)
+    chunks.append(b"".join(pieces))
+    return chunks

@@ -353,6 +353,11 @@ def test_stream_entries_are_encoded_like_plain_values(
     assert encode(Records(entries)) == encode(entries)
 
 
+def test_a_long_reply_of_stream_entries_is_whole() -> None:
+    entries = [(b"%d-0" % at, (b"f", b"v" * at) * (at % 3)) for at in range(700)]
+    assert encode(Records(entries)) == encode(entries)
+
+
 @pytest.mark.parametrize(("pause_ms", "warnings"), [(59_999, 1), (60_000, 2)])
 def test_an_attack_is_logged_once_a_minute(
     client: EngineClient, pause_ms: int, warnings: int

@@ -7,7 +7,8 @@ Two things can be lacking:
 * Memory of the process, under a limit such as ``ulimit -v``. An allocation that fails in the middle
   of a command could leave it half done, and unknown to the AOF and the replicas. So writes are
   refused while the system would not grant a *reserve*. It is large enough for the tables that any
-  small write may have to double, and for the writes until the next check.
+  small write may have to double, and for the writes until the next check. That comes with the cron,
+  or after ``COVERED_BYTES`` of input or growth, since fast clients can fill it between two crons.
 """
 
 from __future__ import annotations
@@ -22,9 +23,10 @@ if TYPE_CHECKING:
 
 OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
 
+COVERED_BYTES: Final = 4 << 20
+
 _RESERVE_MIN_BYTES: Final = 16 << 20
 _RESERVE_SHARE: Final = 3  # The reserve also has a third of the memory that the process uses.
-_COVERED_BYTES: Final = 1 << 20  # The reserve covers a smaller write.
 _COPIES: Final = 2  # that a large write needs while it is stored and propagated
 _TRUSTED_MS: Final = 100  # how long a sum of evictable bytes is used again
 _KEYS_PER_TRUSTED_MS: Final = 100  # ... or longer, so that summing takes a tenth of the time
@@ -33,12 +35,20 @@ _KEYS_PER_TRUSTED_MS: Final = 100  # ... or longer, so that summing takes a tent
 class Room:
     """The questions that precede a write. ``is_short`` is true while the reserve is lacking."""
 
-    __slots__ = ("_engine", "_evictable_bytes", "_memory", "_trusted_until_ms", "is_short")
+    __slots__ = (
+        "_engine",
+        "_evictable_bytes",
+        "_grown_bytes",
+        "_memory",
+        "_trusted_until_ms",
+        "is_short",
+    )
 
     def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
         self._engine = engine
         self._memory = memory
         self._evictable_bytes = self._trusted_until_ms = 0
+        self._grown_bytes = 0  # since the system was last asked
         self.is_short = False
 
     def check_reserve(self) -> None:
@@ -51,7 +61,12 @@ class Room:
 
     def is_granted(self, growth_bytes: int) -> bool:
         """Return whether the system has the memory for a write of this size."""
-        return growth_bytes < _COVERED_BYTES or self._would_grant(_COPIES * growth_bytes)
+        self._grown_bytes += max(growth_bytes, 0)
+        if growth_bytes > 0 and self._grown_bytes >= COVERED_BYTES:
+            if not self._would_grant(_COPIES * growth_bytes):
+                return False
+            self._grown_bytes = 0
+        return True
 
     def _would_grant(self, more_bytes: int) -> bool:
         host = self._engine.host

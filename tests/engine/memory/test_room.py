@@ -363,27 +363,60 @@ def test_writes_are_refused_while_the_system_has_no_reserve() -> None:
     assert client("SET", "other", "v") == b"OK"
 
 
-@pytest.fixture
-def limited(tmp_path: Path) -> Iterator[PyredisProcess]:
-    """A server with an AOF, whose address space may grow by 200 MB."""
-    server = PyredisProcess("--dir", str(tmp_path), "--appendonly", "yes")
-    assert server.client()("SET", "first", "v") == b"OK"
+def limit_growth(server: PyredisProcess, growth_bytes: int) -> None:
     resource, pid = pytest.importorskip("resource"), server.process.pid
     pages = int(Path(f"/proc/{pid}/statm").read_bytes().split()[0])
-    size_bytes = pages * resource.getpagesize() + 200_000_000
+    size_bytes = pages * resource.getpagesize() + growth_bytes
     resource.prlimit(pid, resource.RLIMIT_AS, (size_bytes, size_bytes))
+
+
+@pytest.fixture
+def limited(tmp_path: Path) -> Iterator[PyredisProcess]:
+    """A server with an AOF, whose address space may grow by 200 MB, and whose cron is rare."""
+    server = PyredisProcess("--dir", str(tmp_path), "--appendonly", "yes", "--hz", "1")
+    assert server.client()("SET", "first", "v") == b"OK"
+    limit_growth(server, 200_000_000)
     yield server
     server.close()
 
 
 @pytest.mark.slow
 @pytest.mark.linux("limits the address space of another process")
-def test_a_process_without_memory_refuses_writes_and_goes_on(limited: PyredisProcess) -> None:
+@pytest.mark.parametrize(
+    ("name", "arguments"),
+    [
+        ("SET", [b"x" * 100_000]),
+        ("SET", [b"x" * 10_000]),
+        ("SETRANGE", [300_000, "x"]),
+        ("SETRANGE", [10_000, "x"]),
+    ],
+)
+def test_a_process_without_memory_refuses_writes_and_goes_on(limited, name, arguments):
     client = limited.client()
     assert client("SETRANGE", "k", 500_000_000, "x").startswith(b"OOM")
     assert client("SET", "k", b"x" * 70_000_000).startswith(b"OOM")
     stored = 0
-    while (reply := client("SET", stored, b"x" * 100_000)) == b"OK":
+    while (reply := client(name, stored, *arguments)) == b"OK" or isinstance(reply, int):
         stored += 1
     assert reply.startswith(b"OOM")
-    assert client("DBSIZE") == stored + 1 > 500
+    assert client("DBSIZE") == stored + 1 > 200
+
+
+@pytest.mark.slow
+@pytest.mark.linux("limits the address space of another process")
+@pytest.mark.parametrize("is_index", [False, True])
+def test_a_search_for_vectors_needs_no_more_than_the_reserve(limited, is_index):
+    """For a product of a matrix, OpenBLAS maps 32 MB, and ends the process if that fails."""
+    client, vector = limited.client(), b"\1" * 256
+    schema = "SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 64 DISTANCE_METRIC L2".split()
+    if is_index:
+        client("FT.CREATE", "items", *schema)
+        for name in range(600):
+            client("HSET", name, "v", vector)
+        search = ["FT.SEARCH", "items", "*=>[KNN 1 @v $q]", "PARAMS", 2, "q", vector, "DIALECT", 2]
+    else:
+        for name in range(600):
+            client("VADD", "items", "FP32", vector, name)
+        search = ["VSIM", "items", "FP32", vector]
+    limit_growth(limited, 16_000_000)
+    assert b"0" in client(*search)

@@ -187,7 +187,8 @@ class VectorIndex:
         """Return the inner products with some rows. Picking rows copies them, which is slow."""
         if len(rows) < len(self) // 10:
             return _row_products(self._matrix[rows], query)
-        return np.take(self._matrix[: len(self)] @ query, rows)
+        # With ``@``, OpenBLAS would map 32 MB, and end the process if the system refused them.
+        return np.take(_row_products(self._matrix[: len(self)], query), rows)
 
     def _refine(self, query: Array, rows: Array, limits: QueryLimits) -> dict[int, float]:
         """Return the distances of the rows' documents, nearest first."""
