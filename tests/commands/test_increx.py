@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support import EngineClient
+from tests.support import EngineClient, new_client
 from tests.support.observe import Observer
 
 MAX = 2**63 - 1
@@ -55,3 +55,8 @@ def test_delifeq_deletes_only_an_equal_string(client: EngineClient) -> None:
     assert (client("DELIFEQ", "n", 2), client("DELIFEQ", "none", "")) == (0, 0)
     assert client("DELIFEQ", "list", 1).startswith(b"WRONGTYPE")
     assert Observer(client).after("DELIFEQ", "n", 1) == (["0:n del"], ["0:DEL n"])
+
+
+def test_a_script_with_resp3_gets_doubles() -> None:
+    script = "redis.setresp(3) return redis.call('INCREX', 'k', 'BYFLOAT', 1.5)[1].double * 2"
+    assert new_client()("EVAL", script, 0) == 3

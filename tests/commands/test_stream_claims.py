@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.support import DifferentialClient, EngineClient
+from tests.support import DifferentialClient, EngineClient, new_client
 from tests.support.observe import Observer
 
 LATER = "9" * 12  # longer than the idle time of any entry
@@ -186,3 +186,10 @@ def test_claim_commands_emit_events_and_are_propagated(client: EngineClient) -> 
         ("XACK s g 1-0 9-0", [], []),
     ):  # fmt: skip
         assert observer.after(*command.split()) == (events, expected), command
+
+
+def test_a_script_with_resp3_reads_a_stream_that_is_named_twice() -> None:
+    client = new_client()
+    client("XADD", "s", "1-1", "f", "v")
+    script = "redis.setresp(3) return #redis.call('XREAD', 'STREAMS', 's', 's', 0, 0).map.s"
+    assert client("EVAL", script, 0) == 1

@@ -35,7 +35,7 @@ from pyredis.protocol.doubles import (
     format_long_double,
     parse_long_double,
 )
-from pyredis.protocol.resp import Error, Reply, Wire
+from pyredis.protocol.resp import Double, Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first
 
 command = CommandGroup("string", acl="string")
@@ -186,8 +186,7 @@ def increx(ctx: Context, key: bytes, *words: bytes) -> Reply:
     numbers = text, applied or b"0"
     if not options.is_float:
         return [int(number) for number in numbers]
-    # A long double has more digits than a Python float, so the RESP3 doubles are encoded here.
-    return [Wire((b",%b\r\n" % number,)) for number in numbers] if ctx.resp3 else list(numbers)
+    return [Double(number) for number in numbers]  # A long double has more digits than a float.
 
 
 class _IncrexOptions:
