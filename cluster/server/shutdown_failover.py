@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.rules.health import has_majority
-from pyredis.node.shutdown import PAUSE
 from pyredis.replication.attached_replica import AttachedReplica, Phase
+from pyredis.replication.downstream.timers import SHUTDOWN_PAUSE
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
@@ -107,7 +107,7 @@ class ShutdownFailover:
     def _redirect_clients(self) -> None:
         if not self._are_redirected:
             self._are_redirected = True
-            self._engine.unblocker.lift_pause(PAUSE)
+            self._engine.unblocker.lift_pause(SHUTDOWN_PAUSE)
 
     def _may_ask(self) -> bool:
         return self.is_enabled() and self._cluster.myself.is_voter and has_majority(self._cluster)

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.engine.hooks import TimerOrder
 from pyredis.protocol.resp import Error
+from pyredis.replication.downstream.timers import SHUTDOWN_PAUSE
 
 if TYPE_CHECKING:
     from pyredis.node.node import Node
 
-PAUSE: Final = "shutdown"
 FAILED: Final = "ERR Errors trying to SHUTDOWN. Check logs."
 _FOREVER_MS: Final = 1 << 62
 
@@ -87,7 +87,7 @@ class Shutdown:
             self._finish()
             return True
         self._wait_until(engine.ctx.monotonic_ms + limit_s * 1000)
-        engine.unblocker.set_pause(PAUSE, _FOREVER_MS, all_commands=False)
+        engine.unblocker.set_pause(SHUTDOWN_PAUSE, _FOREVER_MS, all_commands=False)
         self._node.begin_shutdown()
         engine.log("notice", "Waiting for replicas before shutting down.")
         return False
@@ -126,7 +126,7 @@ class Shutdown:
         engine = self._engine
         self._wait_until(None)
         self._node.cancel_shutdown()
-        engine.unblocker.lift_pause(PAUSE)
+        engine.unblocker.lift_pause(SHUTDOWN_PAUSE)
         for session in list(engine.waiters.blocked):
             state = session.blocked
             if state is not None and state.entry.spec.name == "SHUTDOWN":

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import pytest
 
+from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import encode_command
 from tests.replication.helpers import (
     DISK,
@@ -99,11 +100,16 @@ def test_the_time_that_a_snapshot_takes_is_not_the_silence_of_its_replica(
     assert peer.closed
 
 
-def test_no_ping_moves_the_offset_that_a_failover_waits_for() -> None:
-    primary = old_primary()
+@pytest.mark.parametrize("waiting", ["failover", "shutdown"])
+def test_no_ping_moves_the_offset_that_the_primary_waits_for(waiting: str) -> None:
+    primary = old_primary(shutdown_timeout=TIMEOUT_MS // 1000)
     online_peer(primary, 1)
     primary("SET", "a", 1)
-    primary("FAILOVER", "TIMEOUT", TIMEOUT_MS)
+    if waiting == "failover":
+        primary("FAILOVER", "TIMEOUT", TIMEOUT_MS)
+    else:
+        assert not primary.node.shutdown.request(ShutdownOptions())
+        jump(primary, 0)  # sends GETACK
     before = offset_of(primary)
     jump(primary, PING_PERIOD_MS)
     assert offset_of(primary) == before

@@ -22,6 +22,9 @@ PERIOD_MS: Final = 1000  # between two runs of the periodic tasks
 PING: Final = encode_command((b"PING",))
 FAILOVER_PAUSE: Final = "failover"
 """The reason of the client pause during FAILOVER and CLUSTER FAILOVER. It also stops the pings."""
+SHUTDOWN_PAUSE: Final = "shutdown"
+"""The same while a shutdown waits for the replicas."""
+_AWAITING_PAUSES: Final = (FAILOVER_PAUSE, SHUTDOWN_PAUSE)
 
 
 class Timers:
@@ -62,8 +65,9 @@ class Timers:
         period_ms = engine.config.repl_ping_replica_period * 1000
         if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
-            # In a manual failover the offset must stand still, so that the replica can reach it.
-            if self._primary.replicas and FAILOVER_PAUSE not in engine.pause.reasons:
+            # In these pauses the offset must stand still, so that the replicas can reach it.
+            is_awaiting = any(each in engine.pause.reasons for each in _AWAITING_PAUSES)
+            if self._primary.replicas and not is_awaiting:
                 self._primary.append_to_stream(PING)
         # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.
         for each in self._primary.in_phase(Phase.WAIT_START, Phase.WAIT_END):
