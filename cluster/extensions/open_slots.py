@@ -7,7 +7,8 @@ also keeps the slot with the dead source, and so stays down. Scenario:
 
 **Here** a primary sends its open slots to its replicas, in a ping extension of its own,
 and a promoted replica inherits them. The node at the other end switches to the successor. If a slot
-has moved and the primary died before it deleted the keys, the successor does that.
+has moved and the primary died before it deleted the keys, the successor does that. If a late claim
+of the source wins a moved slot back, the target imports it again, until the source releases it.
 """
 
 from __future__ import annotations
@@ -52,6 +53,7 @@ class OpenSlots(Extension):
         super().__init__(cluster)
         self._announced_slots: int | None = None  # our slots, as last sent to our replicas
         self._announced_moves: list[OpenSlot] = []
+        self._reopened = 0  # the slots that we import again, because of a late claim
         self._lost = 0  # on a replica: the slots that it has added to ``transit_slots``
         self._lost_ms = 0  # when the last of these was lost
 
@@ -122,8 +124,24 @@ class OpenSlots(Extension):
     def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
         """Accept a claim to a slot that we are importing too, which the plain rule skips."""
         cluster = self.cluster
-        if wanted := claimed & ~claimant.slots & slots.of(cluster.importing):
+        importing = slots.of(cluster.importing)
+        if wanted := claimed & ~claimant.slots & importing:
             cluster.assign(claims.winning_slots(cluster, claimant, config_epoch, wanted), claimant)
+        self._reopened &= importing
+        if released := self._reopened & claimant.released:
+            self._claim_again(released)
+
+    def _claim_again(self, released: int) -> None:
+        """End imports that the operator had ended before, and so will not end again.
+
+        A released slot needs no new epoch. Without one, a node that has got it since still wins.
+        """
+        cluster = self.cluster
+        cluster.log("warning", f"Claiming slots {slots.describe(released)} again")
+        for slot in slots.members(released):
+            del cluster.importing[slot]
+        cluster.assign(released, cluster.myself)
+        cluster.must_announce = True
 
     def on_loss(self, claimant: KnownNode, lost: int, *, is_first_hand: bool) -> int:
         """Import again what the claimant is still migrating to us; a replica notes the loss."""
@@ -139,6 +157,7 @@ class OpenSlots(Extension):
                 if is_migrating and target is cluster.myself and slots.contains(lost, slot):
                     cluster.log("warning", f"{claimant.id} is still migrating slot {slot}")
                     cluster.importing[slot] = claimant
+                    self._reopened |= 1 << slot
                     lost &= ~(1 << slot)
         return lost
 

@@ -353,6 +353,29 @@ def test_moved_keys_survive_when_the_claim_of_their_target_was_never_received(
     assert source.cluster.migrating == {0: seen_by(source, target)}
 
 
+@pytest.mark.parametrize("moves_on", [False, True])
+def test_a_slot_that_a_late_claim_has_won_returns_when_it_is_released(moves_on: bool) -> None:
+    world = formed("all")
+    source, target = half_moved(world)
+    third = world.members[2]
+    world.run(10)
+    world.partition([target], world.members)
+    run(target, "SETSLOT", 0, "NODE", target.id)
+    if moves_on:
+        run(target, "SETSLOT", 0, "MIGRATING", third.id)
+    for member in (third, source) * 2:  # an epoch above that of the target
+        run(member, "BUMPEPOCH")
+        announce(world, member)
+    world.run(NODE_TIMEOUT_MS + 100)  # too late to outbid it
+    world.heal()
+    assert world.run(10_000, lambda: 0 in target.cluster.importing)
+    source.server.keys = 0
+    run(source, "SETSLOT", 0, "NODE", target.id)
+    assert world.run(10_000, lambda: target.cluster.myself.slots & SLOT)
+    assert (target.server.keys, target.cluster.importing) == (SLOT, {})
+    assert world.run(10_000, world.is_settled)
+
+
 # Epochs
 
 
