@@ -311,6 +311,21 @@ def test_an_overruled_claim_does_not_excuse_the_loss_of_replicated_writes(
 
 
 @pytest.mark.slow
+def test_a_move_back_by_keys_is_no_overruled_claim() -> None:
+    text = """
+        cluster {a1} {b1} {c1}
+        config *: ha-extensions all
+        load w to slot 0 rate 20 from 2s until 5s mix none
+        at 2500ms move 0 to b1
+        at 3500ms reshard 0 to a1 steps 2
+        at 4s a1: CLUSTER SETSLOT 0 NODE {a1.id}
+        at 5s repair
+        end 7s
+    """
+    assert causes(run(text)) == {Cause.ORDERED}
+
+
+@pytest.mark.slow
 def test_a_completed_move_excuses_no_deletion() -> None:
     assert "b1 deleted them" in violation(run(MOVED, (3.2, deletes("b1"))))
 

@@ -87,11 +87,14 @@ class Exemptions:
                 node_id in n.cluster.nodes for n in others
             )
 
-        return {
+        joined = {
             node_id: node
             for node_id, node in nodes.items()
             if node_id not in self._forgotten and has_joined(node_id)
         }
+        # A MEET that reaches an erased node founds a second cluster of these two.
+        largest = max(_acquainted_groups(joined), key=len, default=set())
+        return {node_id: node for node_id, node in joined.items() if node_id in largest}
 
     def slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
@@ -124,6 +127,16 @@ class Exemptions:
     def should_import(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has not restarted since."""
         return self._imports.get((node.name, slot)) == node.incarnation
+
+
+def _acquainted_groups(nodes: dict[str, SimClusterNode]) -> list[set[str]]:
+    """Divide the IDs into groups, such that no node knows one of another group."""
+    groups: list[set[str]] = []
+    for node in nodes.values():
+        known = nodes.keys() & node.cluster.nodes
+        merged = known.union(*(each for each in groups if each & known))
+        groups = [*(each for each in groups if not each & known), merged]
+    return groups
 
 
 def lost_voters(node: SimClusterNode, members: dict[str, SimClusterNode]) -> list[KnownNode]:

@@ -202,11 +202,15 @@ class ClusterLiveness:
             self._exemptions.on_recovery(survey.unclaimed)
 
     def _is_any_node_blocked(self) -> bool:
-        """Return whether a node cannot read its messages now, for example during a MIGRATE.
+        """Return whether a node cannot read its messages now, or waits for its startup guard.
 
         The nodes may then only appear to agree, because an unread message can still change a view.
+        A guard would refuse the commands of ``repair``.
         """
-        return any(node.now_us > self._world.now_us for node in self._nodes.values())
+        return any(
+            node.now_us > self._world.now_us or node.parts.replication.guard.state
+            for node in self._nodes.values()
+        )
 
     def _record_success(self, kind: Check) -> None:
         stopwatch = self._stopwatches[kind]

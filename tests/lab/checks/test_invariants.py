@@ -83,6 +83,10 @@ def reply_to_wait(
 
 
 class TestWait:
+    @pytest.fixture(autouse=True)
+    def acknowledged(self, run: StubRun) -> None:
+        run.w.acknowledge(3, "a", NOW - 10)
+
     def test_zero_is_never_too_high(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=0) == SKIPPED
 
@@ -118,6 +122,10 @@ class TestWait:
 
     def test_a_restarted_replica_with_a_new_connection(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=2, c_had=(3,)) == overcounted(2, "b")
+
+    def test_a_replica_that_restarted_during_the_wait(self, run: StubRun) -> None:
+        run.c.ended_us = NOW - 9
+        assert reply_to_wait(run, count=2, c_had=(3,)) == PASSED
 
     def test_a_restarted_replica_with_a_dead_connection(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=2, c_had=(3,), is_open=False) == PASSED

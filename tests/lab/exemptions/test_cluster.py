@@ -197,3 +197,22 @@ def test_a_node_takes_a_slot_although_the_transaction_has_not_assigned_it() -> N
 
     assert causes(run(f"{CLUSTER}end 7s", (4, assign))) == {Cause.ORDERED}
     assert "a1 deleted them" in violation(run(f"{CLUSTER}end 7s", (4, take)))
+
+
+@pytest.mark.slow
+def test_only_the_nodes_of_a_second_cluster_need_not_agree() -> None:
+    text = """
+        cluster 3 x 2
+        nodes n
+        config *: ha-extensions all
+        config *: cluster-node-timeout 500
+        at 3s power-off a1
+        at 3s erase a1
+        at 3100ms start a1
+        at 3200ms n: CLUSTER MEET 10.0.0.1 6379
+        at 6s a1: CLUSTER SETSLOT 16000 NODE {a1.id}
+        end 12s
+    """
+    outcome = run(text)
+    assert outcome.succeeded, outcome.violations[0]
+    assert outcome.checks_made["one-owner"] > 1

@@ -79,9 +79,18 @@ class SlotHandoffs:
         winner = loser.cluster.table.owners[self._slot]
         if winner is None or winner.shard_id != _shard(handoff.source):
             return None
+        if self._was_moved_by_keys(since_us=handoff.claimed_us):
+            return None  # The slot has returned in a move of its own.
         why = f"{self._describe_claim(handoff)}, but {handoff.source.name}'s shard outbid that"
         # The imported writes have arrived at the very time of the claim.
         return HandoffLoss(handoff.claimed_us + 1, Verdict(Cause.OVERRULED_CLAIM, why))
+
+    def _was_moved_by_keys(self, since_us: int) -> bool:
+        return any(
+            time_us > since_us and isinstance(each, events.SlotImported) and each.slot == self._slot
+            for node in self._all()
+            for time_us, each in node.decisions
+        )
 
     def _describe_claim(self, handoff: _Handoff) -> str:
         return f"{handoff.target.name} claimed slot {self._slot} at {seconds(handoff.claimed_us)}"
