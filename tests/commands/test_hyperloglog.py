@@ -83,12 +83,35 @@ def test_adding_many_elements_at_once_equals_adding_each() -> None:
     assert at_once == singly
 
 
+@pytest.mark.parametrize("seed", range(20))
+def test_updates_by_table_equal_updates_by_search(seed: int) -> None:
+    """Crowded registers of few ranks make many runs that are split and joined."""
+    rng = random.Random(seed)
+    crowds = [0, hll.REGISTERS - 30, *rng.sample(range(hll.REGISTERS - 30), 10 * seed)]
+    raised = [(rng.choice(crowds) + rng.randrange(30), rng.choice((1, 1, 2))) for _ in range(900)]
+    searched, looked_up = hll.empty(), hll.empty()
+    for part in (raised[:300], raised[300:]):
+        count = sum(hll._set_sparse(searched, *each, SPARSE_MAX_BYTES, []) for each in part)
+        assert hll._set_all(looked_up, part, SPARSE_MAX_BYTES) == count
+    assert looked_up == searched
+
+
+@pytest.mark.parametrize("count", [1, 300, 20_000])
+def test_both_encodings_have_the_same_estimate(count: int) -> None:
+    value = hll.empty()
+    hll.add_all(value, elements(count, count), 30_000)
+    assert hll.is_sparse(value)
+    expected = hll.cardinality(value)
+    hll.make_dense(value)
+    assert hll.cardinality(value) == expected
+
+
 @given(st.dictionaries(st.integers(0, 16383), st.integers(1, 32), max_size=40))
 @settings(max_examples=50, deadline=None)
 def test_bulk_register_update_equals_single_updates(ranks: dict[int, int]) -> None:
     by_steps, at_once = hll.empty(), hll.empty()
     for index, rank in sorted(ranks.items()):
-        hll._set_sparse(by_steps, index, rank, SPARSE_MAX_BYTES, hll._BEGIN)
+        hll._set_sparse(by_steps, index, rank, SPARSE_MAX_BYTES, [])
     assert hll._raise_sparse(at_once, sorted(ranks.items()), SPARSE_MAX_BYTES)
     assert by_steps == at_once
     assert list(hll.registers(at_once)) == [ranks.get(at, 0) for at in range(hll.REGISTERS)]
@@ -108,7 +131,10 @@ def test_a_union_has_the_highest_of_each_register(kinds: str) -> None:
         assert hll.is_sparse(value) == (kind == "s")
         union.add(value)
         highest = bytes(map(max, highest, ranks))
-    assert (union.registers(), union.any_dense) == (highest, "d" in kinds)
+    stored = hll.empty()
+    union.store(stored, SPARSE_MAX_BYTES)
+    assert (hll.registers(stored), union.any_dense) == (highest, "d" in kinds)
+    assert union.estimate() == hll.cardinality(stored) == hll.estimate(highest)
 
 
 @pytest.mark.parametrize("opcodes", [b"", b"\x40", b"\x7f\xfe", b"\x7f\xfe\x40", b"\x7f\xfe\x81"])
@@ -181,7 +207,7 @@ def test_a_high_rank_makes_a_value_dense(both: DifferentialClient) -> None:
     both("PFADD", "h", element)
     same_value(both, "h")
     value = hll.empty()
-    assert hll._set_sparse(value, 7, 33, SPARSE_MAX_BYTES, hll._BEGIN)[0]
+    assert hll._set_sparse(value, 7, 33, SPARSE_MAX_BYTES, [])
     assert not hll.is_sparse(value)
     assert hll.registers(value)[6:9] == bytes([0, 33, 0])
 

@@ -40,9 +40,9 @@ def _checked(value: Value | None) -> bytes | bytearray | None:
     return found
 
 
-def _registers(value: bytes | bytearray) -> bytes:
+def _cardinality(value: bytes | bytearray) -> int:
     try:
-        return hll.counted_registers(value)
+        return hll.cardinality(value)
     except hll.Corrupt:
         raise Error(_CORRUPT) from None
 
@@ -75,8 +75,10 @@ def pfadd(ctx: Context, key: bytes, *elements: bytes) -> Reply:
     # A sparse value may turn out to be corrupt after the first elements have been added.
     backup = value[:] if len(elements) > 1 and hll.is_sparse(value) else None
     try:
-        # Hashing is slow, and a repetition adds nothing.
-        count += hll.add_all(value, list(dict.fromkeys(elements)), limit)
+        if len(elements) == 1:
+            count += hll.add(value, elements[0], limit)
+        else:  # Hashing is slow, and a repetition adds nothing.
+            count += hll.add_all(value, list(dict.fromkeys(elements)), limit)
     except hll.Corrupt:
         if backup is not None:
             value[:] = backup  # A failed command is not propagated, so it must change nothing.
@@ -108,7 +110,7 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
         return 0
     count = hll.known_count(old)
     if count is None:
-        count = hll.estimate(_registers(old))
+        count = _cardinality(old)
         is_propagated = ctx.engine.role == "master" or ctx.session.trusted
         if db.ks.replays_exactly and not is_propagated:
             return count  # A Raft follower's bytes must stay those of its leader.

@@ -26,10 +26,10 @@ A sparse value is permanently converted to dense when a rank exceeds 32 or its s
 limit. The way Redis splits and merges runs is visible in the bytes, so it is reproduced too.
 
 Three techniques keep this fast in Python. With the bytes reversed, dense registers are base64
-digits, so `binascii` packs and unpacks them in C. Masking out every second register leaves spare
-bits above each one, so the pairwise maximum takes a few operations on 12 kB integers. The search
-for a register in a long sparse value guesses its offset, and counts the registers before it with a
-regular expression and sums.
+digits, so `binascii` packs and unpacks them in C. They are also one 12 kB integer, whose bitwise
+operations compare or count all of them at once. The search for a register in a long sparse value
+guesses its offset, and counts the registers before it with a regular expression and sums; many
+searches share a table instead.
 
 Differs from Redis: a sparse value must encode exactly 16384 registers, whereas Redis 7.0 accepts
 trailing VALs; a truncated XZERO is corrupt; and an infinite estimate becomes the maximum integer.
@@ -39,9 +39,10 @@ from __future__ import annotations
 
 import re
 from binascii import a2b_base64, b2a_base64
+from bisect import bisect_right
 from collections.abc import Sequence
 from itertools import groupby
-from math import inf, sqrt
+from math import inf, isqrt, sqrt
 from struct import Struct, unpack
 from typing import Final
 
@@ -78,6 +79,7 @@ _XZERO: Final = re.compile(rb"([\x40-\x7f].)", re.DOTALL)
 """Matches XZERO opcodes. Unambiguous from any opcode boundary: no other opcode starts this way."""
 _XZERO_BASE: Final = 0x4000 - 1
 _JUMP_BYTES_MIN: Final = 48  # over fewer bytes, reading each opcode is faster
+_SEARCH_BYTES: Final = 128  # a search takes about as long as ``_first_registers`` of so many
 _TOO_MANY: Final = bytes(REGISTERS + 1)
 _RUNS: Final = tuple(
     bytes([(op >> 2 & 31) + 1 if op & 0x80 else 0]) * span if span else _TOO_MANY
@@ -89,8 +91,12 @@ _OPCODE: Final = re.compile(rb"[^\x40-\x7f]|[\x40-\x7f].", re.DOTALL)
 _BASE64: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 _FROM_BASE64: Final = bytes(max(_BASE64.find(char), 0) for char in range(256))
 _TO_BASE64: Final = _BASE64 * 4
-_BITS_ABOVE: Final = int("040" * (REGISTERS // 2), 16)
-_EVEN_BITS: Final = int("03f" * (REGISTERS // 2), 16)
+_DENSE_BITS: Final = REGISTERS * 6
+_LOWEST_BITS: Final = int("041" * (REGISTERS // 2), 16)  # of each register's six
+_TOP_BITS: Final = _LOWEST_BITS << 5
+_LOW_BITS: Final = _TOP_BITS - _LOWEST_BITS
+_FIRST_HALF: Final = (1 << _DENSE_BITS // 2) - 1
+_FIRST_QUARTER: Final = (1 << _DENSE_BITS // 4) - 1
 
 _SEED: Final = 0xADC83B19
 _M: Final = 0xC6A4A7935BD1E995
@@ -201,22 +207,35 @@ def _hashes(elements: Sequence[bytes]) -> tuple[int, ...]:
     return unpack(f"<{2 * len(elements)}Q", (h ^ h >> _R).to_bytes(len(lanes), "little"))[::2]
 
 
+def _hash_page(elements: Sequence[bytes]) -> Sequence[int]:
+    """Return the hashes of elements of any lengths, in order. A repetition may be left out."""
+    if len(elements) < _LANES_MIN:
+        return list(map(_hash, elements))
+    if len(set(map(len, elements))) == 1:
+        return _hashes(elements)
+    page = dict.fromkeys(elements, 0)
+    for _, run in groupby(sorted(page, key=len), len):
+        group = list(run)
+        page.update(zip(group, _hash_page(group), strict=True))
+    return list(page.values())
+
+
 def add_all(value: bytearray, elements: Sequence[bytes], sparse_max_bytes: int) -> int:
-    """Add elements in order, as ``add`` does; return how many have changed a register."""
-    count = at = 0
-    while at < len(elements) and (value[_ENCODING_AT] == _SPARSE or len(elements) - at < _PAGE_MIN):
-        count += add(value, elements[at], sparse_max_bytes)
-        at += 1
-    for start in range(at, len(elements), _PAGE):
-        page = dict.fromkeys(elements[start : start + _PAGE], 0)
-        for _, run in groupby(sorted(page, key=len), len):
-            group = list(run)
-            hashes = _hashes(group) if len(group) >= _LANES_MIN else map(_hash, group)
-            page.update(zip(group, hashes, strict=True))
-        ranks = registers(value)
-        for h in page.values():
-            if not h & _RANK_BITS[ranks[h & REGISTERS - 1]]:  # most rank no higher
-                count += _set_dense(value, *_placed(h))
+    """Add elements in order, as ``add`` does; return how many have changed a register.
+
+    Raises Corrupt.
+    """
+    count = 0
+    if len(elements) < _LANES_MIN:
+        for element in elements:
+            count += add(value, element, sparse_max_bytes)
+        return count
+    for start in range(0, len(elements), _PAGE):
+        hashes = _hash_page(elements[start : start + _PAGE])
+        if len(hashes) >= _PAGE_MIN and not is_sparse(value):
+            ranks = registers(value)  # most elements rank no higher
+            hashes = [h for h in hashes if not h & _RANK_BITS[ranks[h & REGISTERS - 1]]]
+        count += _set_all(value, list(map(_placed, hashes)), sparse_max_bytes)
     return count
 
 
@@ -225,10 +244,29 @@ def add(value: bytearray, element: Bytes, sparse_max_bytes: int) -> bool:
 
     The caller must invalidate the cached cardinality. Raises Corrupt.
     """
-    index, rank = register_and_rank(element)
+    index, rank = _placed(_hash(element))
     if value[_ENCODING_AT] == _DENSE:
         return _set_dense(value, index, rank)
-    return _set_sparse(value, index, rank, sparse_max_bytes, _BEGIN)[0]
+    return _set_sparse(value, index, rank, sparse_max_bytes, [])
+
+
+def _set_all(value: bytearray, raised: list[tuple[int, int]], sparse_max_bytes: int) -> int:
+    """Increase registers, given as (index, rank), in order; return how many have changed.
+
+    Raises Corrupt.
+    """
+    firsts: list[int] = []
+    if is_sparse(value) and len(value) <= min(len(raised) * _SEARCH_BYTES, _SPARSE_BYTES_MAX):
+        firsts = [-1] * HEADER_BYTES + _first_registers(value[HEADER_BYTES:], 0)
+        if firsts[-1] != REGISTERS:
+            firsts = []  # as in Redis, damage counts only if a search gets to it
+    count = 0
+    for index, rank in raised:
+        if value[_ENCODING_AT] == _DENSE:
+            count += _set_dense(value, index, rank)
+        else:
+            count += _set_sparse(value, index, rank, sparse_max_bytes, firsts)
+    return count
 
 
 def _set_dense(value: bytearray, index: int, rank: int) -> bool:
@@ -250,77 +288,85 @@ def _set_dense(value: bytearray, index: int, rank: int) -> bool:
     return True
 
 
-_SparsePosition = tuple[int, int]
-"""The position of an opcode: its byte offset and the first register it covers."""
-
-_BEGIN: Final[_SparsePosition] = (HEADER_BYTES, 0)
-
-
-def _set_sparse(
-    value: bytearray, index: int, rank: int, max_bytes: int, start: _SparsePosition
-) -> tuple[bool, _SparsePosition]:
+def _set_sparse(value: bytearray, index: int, rank: int, max_bytes: int, firsts: list[int]) -> bool:
     """Increase a sparse register to `rank` if it is lower, converting to dense if necessary.
 
-    The search begins at `start`. Return whether the register changed, and the position at which a
-    search for a later register may begin. Raises Corrupt.
+    `firsts` is empty, or has the ``_first_registers`` of the value by offset, and is kept current.
+    Return whether the register changed. Raises Corrupt.
     """
     if rank > _VAL_MAX:
-        return _set_promoted(value, index, rank), _BEGIN
+        return _set_promoted(value, index, rank)
     # 1. Find the opcode of the register, and the one before it.
-    if len(value) - start[0] > _JUMP_BYTES_MIN:
-        start = _approach(value, index, start)
-    previous, at, first, span = _locate(value, index, start)
+    if firsts:
+        at = bisect_right(firsts, index) - 1
+        first = firsts[at]
+        span = firsts[at + 1] - first
+        previous = at - 2 if firsts[at - 1] == first else at - 1 if first else at
+    else:
+        previous, at, first, span = _locate(value, index)
     op = value[at]
     old = (op >> 2 & 31) + 1 if op & 0x80 else 0
     if old >= rank:
-        return False, start
+        return False
     # 2. Replace it by the preceding run, the register, and the following run.
     size = 1 if _ONE_BYTE_SPANS[op] else 2
     grown = _run(old, index - first) + _run(rank, 1) + _run(old, first + span - 1 - index)
     if len(grown) > size and len(value) + len(grown) - size > max_bytes:
-        return _set_promoted(value, index, rank), _BEGIN
+        return _set_promoted(value, index, rank)
     value[at : at + size] = grown
+    if firsts:
+        firsts[at : at + size + 1] = _first_registers(grown, first)
     # 3. Join neighbours of the same rank, as far as that can be needed.
-    _join(value, previous)
-    return True, start
+    _join(value, previous, firsts)
+    return True
 
 
-def _approach(value: bytearray, index: int, start: _SparsePosition) -> _SparsePosition:
-    """Return `start`, or a later position at least two opcodes before that of register `index`.
+def _first_registers(opcodes: Bytes, first: int) -> list[int]:
+    """Return the first register of the opcode at each offset, and the register after the last.
 
-    An update changes nothing before the previous opcode, so the position remains valid. This is an
-    interpolation search: hashing spreads the opcodes evenly over the registers.
+    The second byte of an XZERO gets that of the next opcode, so ``bisect_right`` passes over it.
     """
-    at, first = start
-    end = min(len(value), _SPARSE_BYTES_MAX)
-    last = REGISTERS
-    while (jump := (end - at) * (index - first) // (last - first) * 7 // 8) >= _JUMP_BYTES_MIN:
-        size, span = _whole_opcodes(value[at : at + jump])
-        beyond = first + span + _whole_opcodes(value[at + size : at + size + 4])[1]
-        if beyond > index:
-            end = at + size
-            last = beyond
+    firsts = [first]
+    left = iter(opcodes)
+    for op in left:
+        if span := _ONE_BYTE_SPANS[op]:
+            first += span
         else:
-            at = at + size
-            first = first + span
+            first += op * 256 + next(left, REGISTERS) - _XZERO_BASE
+            firsts.append(first)
+        firsts.append(first)
+    return firsts
+
+
+def _approach(value: bytearray, index: int) -> tuple[int, int]:
+    """Return the offset and first register of an opcode shortly before that of register `index`.
+
+    This is an interpolation search: hashing spreads the opcodes evenly over the registers.
+    """
+    at, first = HEADER_BYTES, 0
+    end, last = min(len(value), _SPARSE_BYTES_MAX), REGISTERS
+    while (guess := (end - at) * (index - first) // (last - first)) >= _JUMP_BYTES_MIN:
+        jump = guess - 2 * isqrt(guess)  # a guess errs by about its root
+        parts = _XZERO.split(value[at : at + jump])
+        spans = b"".join(parts[::2]).translate(_ONE_BYTE_SPANS)
+        stop = at + jump - (spans[-1:] == b"\0")  # before a truncated XZERO
+        reached = first + sum(spans) + _span_of_xzeros(parts[1::2])
+        # The opcode at which the jump stops must lie wholly before the register, too.
+        beyond = _first_registers(value[stop : stop + 2], reached)[1]
+        if beyond > index:
+            end, last = stop, beyond
+        else:
+            at, first = stop, reached
     return at, first
 
 
-def _whole_opcodes(opcodes: Bytes) -> tuple[int, int]:
-    """Return the bytes and the registers of these opcodes, without a truncated XZERO at the end."""
-    parts = _XZERO.split(opcodes)
-    spans = b"".join(parts[::2]).translate(_ONE_BYTE_SPANS)
-    size = len(opcodes) - 1 if spans.endswith(b"\0") else len(opcodes)
-    return size, sum(spans) + _span_of_xzeros(parts[1::2])
-
-
-def _locate(value: bytearray, index: int, start: _SparsePosition) -> tuple[int, int, int, int]:
+def _locate(value: bytearray, index: int) -> tuple[int, int, int, int]:
     """Find the sparse opcode that covers register `index`. Raises Corrupt.
 
     Return (offset of the previous opcode, offset of this one, its first register, its registers).
     """
     spans = _ONE_BYTE_SPANS
-    at, first = start
+    at, first = _approach(value, index)
     previous = at
     left = index - first
     try:
@@ -356,7 +402,7 @@ def _run(rank: int, length: int) -> bytes:
     return (length - 1).to_bytes() if length <= _ZERO_MAX else (_XZERO_BASE + length).to_bytes(2)
 
 
-def _join(value: bytearray, at: int) -> None:
+def _join(value: bytearray, at: int, firsts: list[int]) -> None:
     """Merge adjacent VAL opcodes of equal rank, starting at offset `at`."""
     last = len(value) - 1
     for _ in range(_JOINS):
@@ -369,6 +415,7 @@ def _join(value: bytearray, at: int) -> None:
         elif op ^ value[at + 1] < 4 and (op & 3) + (value[at + 1] & 3) + 2 <= _VAL_RUN_MAX:
             value[at] += (value[at + 1] & 3) + 1
             del value[at + 1]
+            del firsts[at + 1 : at + 2]
             last -= 1
         else:
             at += 1
@@ -380,7 +427,8 @@ def _join(value: bytearray, at: int) -> None:
 def registers(value: Bytes) -> bytes:
     """Return all 16384 registers, one byte each. Raises Corrupt."""
     if value[_ENCODING_AT] == _DENSE:
-        return _unpacked(value[: HEADER_BYTES - 1 : -1])
+        digits = b2a_base64(value[: HEADER_BYTES - 1 : -1], newline=False)
+        return digits.translate(_FROM_BASE64)[::-1]
     found: Ranks = {}
     _raise_by_opcodes(found, value)
     return _spread(found)
@@ -394,29 +442,28 @@ def _spread(ranks: Ranks) -> bytes:
     return bytes(found)
 
 
-def counted_registers(value: Bytes) -> bytes:
-    """Return the registers that ``estimate`` needs: a sparse value's XZERO runs are left out.
-
-    Raises Corrupt.
-    """
-    if value[_ENCODING_AT] == _DENSE or len(value) > _SPARSE_BYTES_MAX:
-        return registers(value)
+def cardinality(value: Bytes) -> int:
+    """Return the estimated cardinality, ignoring the cached one. Raises Corrupt."""
+    if value[_ENCODING_AT] == _DENSE:
+        return _estimate_packed(int.from_bytes(value[HEADER_BYTES:], "little"))
+    if len(value) > _SPARSE_BYTES_MAX:
+        raise Corrupt
     parts = _XZERO.split(value[HEADER_BYTES:])
     found = b"".join(map(_RUNS.__getitem__, b"".join(parts[::2])))
     if len(found) + _span_of_xzeros(parts[1::2]) != REGISTERS:
         raise Corrupt
-    return found
+    return estimate(found)
 
 
 class Union:
     """An accumulator for the register-wise maximum of several HyperLogLogs."""
 
-    __slots__ = ("_base", "_even", "_odd", "_sparse", "any_dense")
+    __slots__ = ("_base", "_dense", "_sparse", "any_dense")
 
     def __init__(self, base: Bytes | None = None) -> None:
         """Create a union of the value `base`, or an empty one. Raises Corrupt."""
         self.any_dense = False
-        self._even = self._odd = 0  # of the dense values: every second register, in 12 bits each
+        self._dense = 0  # the registers of the dense values, in 6 bits each
         self._sparse: Ranks = {}
         if base is not None:
             self.add(base)
@@ -428,9 +475,7 @@ class Union:
             _raise_by_opcodes(self._sparse, value)
             return
         self.any_dense = True
-        packed = int.from_bytes(value[HEADER_BYTES:], "little")
-        self._even = _higher(self._even, packed & _EVEN_BITS)
-        self._odd = _higher(self._odd, packed >> 6 & _EVEN_BITS)
+        self._dense = _higher(self._dense, int.from_bytes(value[HEADER_BYTES:], "little"))
 
     def _packed(self) -> int:
         """Return the registers as a dense value has them."""
@@ -438,17 +483,13 @@ class Union:
             dense = empty()
             _store_dense(dense, _spread(self._sparse))
             self.add(dense)
-        return self._even | self._odd << 6
-
-    def registers(self) -> bytes:
-        """Return the registers, a byte each."""
-        if not self.any_dense:
-            return _spread(self._sparse)
-        return _unpacked(self._packed().to_bytes(_DENSE_BYTES - HEADER_BYTES, "big"))
+        return self._dense
 
     def estimate(self) -> int:
         """Return the estimated cardinality of the union."""
-        return estimate(self.registers() if self.any_dense else bytes(self._sparse.values()))
+        if self.any_dense:
+            return _estimate_packed(self._packed())
+        return estimate(bytes(self._sparse.values()))
 
     def store(self, base: bytearray, sparse_max_bytes: int) -> None:
         """Write the union to the value that it was created with; an empty one if there was none.
@@ -464,14 +505,17 @@ class Union:
 
 
 def _higher(x: int, y: int) -> int:
-    """Return the pairwise maximum of two register vectors, packed at 12 bits per register."""
+    """Return the pairwise maximum of two register vectors, packed at 6 bits per register."""
     if not x:
         return y
-    # With the bit above each register set in x, subtracting y borrows from that bit only, and it
-    # stays set where x >= y. Subtracting it shifted right by 6 yields a mask of the register.
-    keep = (x | _BITS_ABOVE) - y & _BITS_ABOVE
-    keep -= keep >> 6
-    return y ^ (x ^ y) & keep
+    different = x ^ y
+    # With each top bit set in x and clear in y, a subtraction borrows from that bit only. It stays
+    # set where the five low bits of x are at least those of y.
+    by_low_bits = (x | _TOP_BITS) - (y & _LOW_BITS)
+    # Where the top bits differ, that of x decides instead.
+    x_wins = (by_low_bits ^ (by_low_bits ^ x) & different) & _TOP_BITS
+    keep = (x_wins << 1) - (x_wins >> 5)  # all six bits of those registers
+    return y ^ different & keep
 
 
 def _raise_by_opcodes(found: Ranks, value: Bytes) -> None:
@@ -494,11 +538,6 @@ def _raise_by_opcodes(found: Ranks, value: Bytes) -> None:
         raise Corrupt
 
 
-def _unpacked(reverse: Bytes) -> bytes:
-    """Unpack dense register data, given in reverse byte order, into one byte per register."""
-    return b2a_base64(reverse, newline=False).translate(_FROM_BASE64)[::-1]
-
-
 def make_dense(value: bytearray) -> bool:
     """Convert a value to the dense encoding; return whether it was sparse. Raises Corrupt."""
     if value[_ENCODING_AT] == _DENSE:
@@ -515,18 +554,13 @@ def _store_dense(value: bytearray, new: bytes) -> None:
 def _raise_sparse(value: bytearray, raised: list[tuple[int, int]], max_bytes: int) -> bool:
     """Increase registers of a sparse value, given as (index, rank up to 32) in rising order.
 
-    The value ends up with the same bytes as when Redis updates the registers one by one. Each
-    update resumes at the previous position: O(length + registers). Return False, with the work
-    unfinished, if the value has to become dense. Raises Corrupt.
+    The value ends up with the same bytes as when Redis updates the registers one by one. Return
+    False, possibly with the work unfinished, if the value has to become dense. Raises Corrupt.
     """
     if value[HEADER_BYTES:] == _NO_REGISTERS:
         return _store_sparse(value, raised, max_bytes)
-    start = _BEGIN
-    for index, rank in raised:
-        _, start = _set_sparse(value, index, rank, max_bytes, start)
-        if not is_sparse(value):
-            return False
-    return True
+    _set_all(value, raised, max_bytes)
+    return is_sparse(value)
 
 
 def _store_sparse(value: bytearray, raised: list[tuple[int, int]], max_bytes: int) -> bool:
@@ -578,6 +612,31 @@ def estimate(ranks: bytes) -> int:
         higher = left.translate(None, len(counts).to_bytes())
         counts.append(len(left) - len(higher))
         left = higher
+    return _estimate_counts(counts)
+
+
+def _estimate_packed(packed: int) -> int:
+    """Return the cardinality estimate for dense registers, without unpacking them."""
+    # A set of registers is an integer with one bit for each. Split the set of all by each bit of
+    # the rank, until there is a set for each rank that occurs.
+    by_rank = {0: _folded(_LOWEST_BITS)}
+    for bit in reversed(range(6)):
+        have_bit = _folded(packed >> bit & _LOWEST_BITS)
+        for rank, members in list(by_rank.items()):
+            if higher := members & have_bit:
+                by_rank[rank | 1 << bit] = higher
+                by_rank[rank] = members ^ higher
+    return _estimate_counts([by_rank.get(rank, 0).bit_count() for rank in range(max(by_rank) + 1)])
+
+
+def _folded(members: int) -> int:
+    """Shorten a set with a bit in every sixth place, by moving three quarters into its gaps."""
+    half = members & _FIRST_HALF | members >> (_DENSE_BITS // 2 - 1)
+    return half & _FIRST_QUARTER | half >> (_DENSE_BITS // 4 - 2)
+
+
+def _estimate_counts(counts: list[int]) -> int:
+    """Return the cardinality estimate, given the number of registers that have each rank."""
     z = REGISTERS * _tau(1 - counts[_RANK_MAX] / REGISTERS) if len(counts) > _RANK_MAX else 0.0
     for count in reversed(counts[1:_RANK_MAX]):
         z = (z + count) * 0.5
