@@ -18,7 +18,7 @@ from pyredis.data.codec.module_data import Field, encode_fields, module_id_of
 from pyredis.local import LocalServer
 from pyredis.modules.vectorset.filters import Filter
 from pyredis.modules.vectorset.graph import Graph, GraphNode
-from pyredis.modules.vectorset.vectors import BYTES, FLOATS, Vector, single, singles
+from pyredis.modules.vectorset.vectors import BYTES, FLOATS, Vector, Vectors, single, singles
 from pyredis.protocol.resp import Error
 from tests.support import ReplyError, new_client
 from tests.support.payloads import seal
@@ -54,6 +54,30 @@ def test_each_vector_is_found_in_a_set_of_several_blocks(quantization) -> None:
         assert client("VSIM", "v", "ELE", name, "COUNT", 1) == [b"%d" % name]
 
 
+@pytest.mark.parametrize("dimensions", [1024, 1025, 5001])
+def test_the_products_of_bytes_are_summed_exactly(dimensions: int) -> None:
+    rng = Random(1)
+    for _ in range(50):
+        vector = Vector(bytes(rng.choices([125, 127], k=dimensions)), 1, 127 / 2**14)
+        vectors = Vectors(dimensions)
+        vectors.add(1, vector)
+        dot = single(sum(each * each for each in vector.data))
+        assert BYTES.distances(vector, vectors, [0], dimensions)[0] == single(1 - dot / 2**28)
+
+
+def test_removals_keep_the_other_vectors_and_the_order_of_equals() -> None:
+    rng, client, expected = Random(1), new_client(), {}
+    for _ in range(300):
+        name, length = b"%d" % rng.randrange(12), rng.randint(1, 9)
+        expected.pop(name, None)
+        client("VREM", "v", name)
+        if length > 3:
+            expected[name] = length
+            client("VADD", "v", "VALUES", 2, length, 0, name, "NOQUANT")
+        assert client("VSIM", "v", "VALUES", 2, 1, 0, "COUNT", 5) == list(expected)[:5]
+        assert {each: float(client("VEMB", "v", each)[0]) for each in expected} == expected
+
+
 def test_the_products_of_a_score_are_added_from_left_to_right() -> None:
     """The last digits depend on the order of the sum, which numpy may choose by the processor."""
     rng = Random(1)
@@ -62,7 +86,9 @@ def test_the_products_of_a_score_are_added_from_left_to_right() -> None:
         dot = 0.0
         for component in struct.unpack("<64f", vector.data):
             dot += component * component
-        assert FLOATS.distances(vector, [vector], 64)[0] == single(max(0, 1 - dot))
+        vectors = Vectors(len(vector.data))
+        vectors.add(1, vector)
+        assert FLOATS.distances(vector, vectors, [0], 64)[0] == single(max(0, 1 - dot))
 
 
 @pytest.mark.slow
@@ -149,7 +175,7 @@ def test_a_graph_that_redis_refuses_is_refused(links: dict[int, list[int]], is_v
 
 def matches(expression: str) -> bool:
     attributes = {"n": 7, "s": "café", "l": [1, "a"], "t": True, "z": None, "o": {}}
-    node = GraphNode(b"", Vector(b"", 1), json.dumps(attributes).encode(), [])
+    node = GraphNode(1, b"", json.dumps(attributes).encode(), [])
     return bool(Filter(expression.encode()).select([node]))
 
 

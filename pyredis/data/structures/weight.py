@@ -25,6 +25,7 @@ _BYTES_OVERHEAD: Final = 33
 OBJECT_BYTES: Final = 56
 """The maximum overhead of a byte string stored in a list, in bytes."""
 INT_BYTES: Final = 32
+_LENGTHS_KEPT: Final = 2048
 _REQUEST_BYTES: Final = 160  # an empty list, a 2-tuple that holds it, and a queue slot
 
 
@@ -33,17 +34,27 @@ def _rounded_up(size_bytes: int) -> int:
     return (size_bytes + UNIT_BYTES - 1) // UNIT_BYTES * UNIT_BYTES
 
 
+class _WeightsByLength(dict[int, int]):
+    """The weight of a byte string of each length. Looking it up needs no call in Python."""
+
+    def __missing__(self, length: int) -> int:
+        found = _rounded_up(_BYTES_OVERHEAD + length) if length > 1 else 0
+        if length < _LENGTHS_KEPT:
+            self[length] = found
+        return found
+
+
+weight_of_length: Final = _WeightsByLength().__getitem__
+
+
 def weight(data: bytes) -> int:
     """Return the memory used by a byte string, in bytes."""
-    if len(data) <= 1:
-        return 0
-    units = (_BYTES_OVERHEAD + len(data) + UNIT_BYTES - 1) // UNIT_BYTES  # rounded up
-    return units * UNIT_BYTES
+    return weight_of_length(len(data))
 
 
 def weights(items: Iterable[bytes]) -> int:
     """Return the total memory used by the byte strings, in bytes. O(n)."""
-    return sum(map(weight, items))
+    return sum(map(weight_of_length, map(len, items)))
 
 
 def request_weight(argv: Sequence[bytes]) -> int:

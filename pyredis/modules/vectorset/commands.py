@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from functools import partial
 from itertools import islice
 from typing import Final
@@ -20,6 +20,7 @@ from pyredis.modules.vectorset.vectors import (
     BYTES,
     DIMENSIONS_MAX,
     FLOATS,
+    Array,
     Projection,
     Vector,
     np,
@@ -222,27 +223,27 @@ class _Search:
     def run(self, graph: Graph, values: array[float]) -> list[tuple[GraphNode, float]]:
         """Return the nearest elements with their scores, from 1 (equal) to 0 (opposite)."""
         query = graph.quantization.encode(values)
-        nodes = [*graph.nodes.values()]
+        rows = np.arange(len(graph.nodes))
         if self.filter:
+            nodes: Iterable[GraphNode] = graph.nodes.values()
             if self.filter_effort is not None and b"TRUTH" not in self.flags:
                 # Redis walks outward from the query, and gives up after this many elements.
-                nodes = [node for node, _ in _nearest(graph, query, nodes, self.filter_effort)]
-            nodes = self.filter.select(nodes)
-        nearest = _nearest(graph, query, nodes, self.count)
+                nodes = [node for node, _ in _nearest(graph, query, rows, self.filter_effort)]
+            rows = graph.vectors.rows_of(node.uid for node in self.filter.select(nodes))
+        nearest = _nearest(graph, query, rows, self.count)
         farthest = 2 * single(self.epsilon)
         return [(node, 1 - distance / 2) for node, distance in nearest if distance <= farthest]
 
 
-def _nearest(
-    graph: Graph, query: Vector, nodes: list[GraphNode], count: int
-) -> list[tuple[GraphNode, float]]:
-    """Return the ``count`` of ``nodes`` that are nearest to ``query``, with their distances."""
-    stored = [node.vector for node in nodes]
-    distances = graph.quantization.distances(query, stored, graph.dimensions)
+def _nearest(graph: Graph, query: Vector, rows: Array, count: int) -> list[tuple[GraphNode, float]]:
+    """Return the ``count`` nodes of ``rows`` that are nearest to ``query``, with distances."""
+    distances = graph.quantization.distances(query, graph.vectors, rows, graph.dimensions)
     # Sorting the bare numbers takes a fraction of the time of a stable sort of their positions.
     near = np.flatnonzero(distances <= np.sort(distances)[:count].max(initial=0))
-    order = near[distances[near].argsort(kind="stable")[:count]].tolist()  # the oldest first
-    return [(nodes[at], float(distances[at])) for at in order]
+    uids = np.frombuffer(graph.vectors.ids, "u8")[rows[near]]
+    order = np.lexsort((uids, distances[near]))[:count]  # of equals, the oldest first
+    nodes = map(graph.nodes.__getitem__, uids[order].tolist())
+    return list(zip(nodes, distances[near[order]].tolist(), strict=True))
 
 
 def _query(vectors: VectorSet, words: Sequence[bytes]) -> tuple[array[float], Sequence[bytes]]:
@@ -252,7 +253,7 @@ def _query(vectors: VectorSet, words: Sequence[bytes]) -> tuple[array[float], Se
         node = vectors.find(words[1])
         if node is None:
             raise Error("ERR element not found in set")
-        return graph.quantization.decode(node.vector, graph.dimensions), words[2:]
+        return graph.quantization.decode(graph.vectors[node.uid], graph.dimensions), words[2:]
     values, rest = _vector(words)
     if len(values) == graph.dimensions:
         return values, rest
@@ -300,11 +301,12 @@ def vemb(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     if found is None:
         return None
     graph, node = found
+    vector = graph.vectors[node.uid]
     if not options:
-        return graph.quantization.decode(node.vector, graph.dimensions).tolist()
-    raw: list[Reply] = [Simple(graph.quantization.name), node.vector.data, node.vector.norm]
+        return graph.quantization.decode(vector, graph.dimensions).tolist()
+    raw: list[Reply] = [Simple(graph.quantization.name), vector.data, vector.norm]
     if graph.quantization is BYTES:
-        raw.append(node.vector.peak)
+        raw.append(vector.peak)
     return raw
 
 
@@ -337,8 +339,8 @@ def vlinks(ctx: Context, key: bytes, name: bytes, *options: bytes) -> Reply:
     for links in reversed(node.links):
         names = [graph.nodes[uid].name for uid in links]
         if options:
-            stored = [graph.nodes[uid].vector for uid in links]
-            distances = graph.quantization.distances(node.vector, stored, graph.dimensions)
+            own, rows = graph.vectors[node.uid], graph.vectors.rows_of(links)
+            distances = graph.quantization.distances(own, graph.vectors, rows, graph.dimensions)
             layers.append(dict(zip(names, (1 - distances / 2).tolist(), strict=True)))
         else:
             layers.append(names)

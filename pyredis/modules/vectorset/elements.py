@@ -25,7 +25,7 @@ from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.digest import Digest
 from pyredis.data.datatypes.registry import register
-from pyredis.data.structures.weight import weight
+from pyredis.data.structures.weight import weight, weight_of_length
 from pyredis.modules.family import OpaqueType
 from pyredis.modules.vectorset.graph import LEVEL_MAX, SKETCH_DIMENSIONS, Graph, GraphNode
 from pyredis.modules.vectorset.vectors import (
@@ -58,7 +58,7 @@ class VectorSet:
         self.graph = graph
         self.projection = projection
         self.uids = SortedDict({node.name: uid for uid, node in graph.nodes.items()})
-        self.payload = 0  # the memory of all byte strings
+        self.payload = 0  # the memory of the names and the attributes
         self.with_attributes = 0  # the number of elements that have attributes
         for node in graph.nodes.values():
             self._add_to_totals(node)
@@ -95,14 +95,14 @@ class VectorSet:
 
 
 def _strings_bytes(node: GraphNode) -> int:
-    return weight(node.name) + weight(node.attributes) + weight(node.vector.data)
+    return weight(node.name) + weight(node.attributes)
 
 
-def _integers(uid: int, node: GraphNode, m: int) -> list[int]:
-    numbers = [uid, len(node.links) - 1]
+def _integers(node: GraphNode, vector: Vector, m: int) -> list[int]:
+    numbers = [node.uid, len(node.links) - 1]
     for layer, links in enumerate(node.links):
         numbers += (len(links), max(len(links), m if layer else 2 * m), *links)
-    factors = _FACTORS.pack(node.vector.norm, node.vector.peak)
+    factors = _FACTORS.pack(vector.norm, vector.peak)
     return [*numbers, int.from_bytes(factors, "little")]
 
 
@@ -131,7 +131,8 @@ def _load_node(fields: FieldReader, graph: Graph, *, has_attributes: bool) -> tu
     require(used == len(middle), "number of links")
     norm, peak = _FACTORS.unpack(factors.to_bytes(8, "little"))
     vector = Vector(data, norm, peak if graph.quantization is BYTES else 0.0)  # else uninitialized
-    return uid, GraphNode(name, vector, attributes, layers)
+    graph.vectors.add(uid, vector)
+    return uid, GraphNode(uid, name, attributes, layers)
 
 
 def _check_links(nodes: dict[int, GraphNode]) -> None:
@@ -162,7 +163,8 @@ class VectorSetType(OpaqueType[VectorSet]):
         graph.last_uid = old.last_uid
         for uid, node in old.nodes.items():
             links = [each[:] for each in node.links]
-            graph.nodes[uid] = GraphNode(node.name, node.vector, node.attributes, links)
+            graph.nodes[uid] = GraphNode(uid, node.name, node.attributes, links)
+            graph.vectors.add(uid, old.vectors[uid])
             graph.nodes[uid].sketch = node.sketch
         return VectorSet(graph, value.projection)
 
@@ -172,7 +174,7 @@ class VectorSetType(OpaqueType[VectorSet]):
         sequences = [[b"%d" % len(nodes), b"%d" % value.graph.dimensions]]
         for node in nodes:
             attributes = [node.attributes] if node.attributes else []
-            sequences.append([node.vector.data, node.name, *attributes])
+            sequences.append([value.graph.vectors[node.uid].data, node.name, *attributes])
         unordered = Digest()
         for sequence in sequences:
             ordered = Digest()
@@ -182,12 +184,14 @@ class VectorSetType(OpaqueType[VectorSet]):
         digest.xor(unordered.value)
 
     def undigested_state(self, value: VectorSet) -> tuple[object, ...]:
-        vectors = [value.graph.nodes[uid].vector for uid in value.uids.values()]
+        vectors = map(value.graph.vectors.__getitem__, value.uids.values())
         factors = [_FACTORS.pack(vector.norm, vector.peak) for vector in vectors]
         return (value.graph.m, value.projection, *factors)
 
     def memory_bytes(self, value: VectorSet, samples: int = 0) -> int:
-        node_bytes = _NODE_BYTES + 4 * min(value.graph.dimensions, SKETCH_DIMENSIONS)
+        graph = value.graph
+        node_bytes = _NODE_BYTES + 4 * min(graph.dimensions, SKETCH_DIMENSIONS)
+        node_bytes += weight_of_length(graph.quantization.size_bytes(graph.dimensions))
         matrix_bytes = 0 if value.projection is None else len(value.projection.matrix)
         return _SET_BYTES + matrix_bytes + node_bytes * len(value.uids) + value.payload
 
@@ -210,8 +214,9 @@ class VectorSetType(OpaqueType[VectorSet]):
             yield node.name
             if value.with_attributes:
                 yield node.attributes
-            numbers = _integers(uid, node, graph.m)
-            yield node.vector.data
+            vector = graph.vectors[uid]
+            numbers = _integers(node, vector, graph.m)
+            yield vector.data
             yield from (len(numbers), numbers)
 
     def load(self, fields: FieldReader, version: int) -> VectorSet:
@@ -237,7 +242,7 @@ class VectorSetType(OpaqueType[VectorSet]):
         graph = value.graph
         content = {}
         for node in map(graph.nodes.__getitem__, value.uids.values()):
-            values = graph.quantization.decode(node.vector, graph.dimensions)
+            values = graph.quantization.decode(graph.vectors[node.uid], graph.dimensions)
             content[text(node.name)] = {
                 "vector": [each if math.isfinite(each) else str(each) for each in values],
                 "attributes": text(node.attributes) or None,

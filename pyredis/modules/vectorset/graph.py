@@ -17,10 +17,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import lru_cache
 from hashlib import shake_128
-from heapq import heappop, heappush, heappushpop
+from heapq import heappop, heappush
+from math import inf
 from typing import Final
 
-from pyredis.modules.vectorset.vectors import Array, Quantization, Vector, np
+from pyredis.modules.vectorset.vectors import Array, Quantization, Vector, Vectors, np
 
 SKETCH_DIMENSIONS: Final = 64
 LEVEL_MAX: Final = 16
@@ -33,28 +34,27 @@ _GOLDEN: Final = 0x9E3779B97F4A7C15  # 2^64 divided by the golden ratio
 class GraphNode:
     """An element of a vector set. ``links`` has the IDs of its neighbors for each of its layers."""
 
-    __slots__ = ("attributes", "links", "name", "sketch", "vector")
+    __slots__ = ("attributes", "links", "name", "sketch", "uid")
 
-    def __init__(
-        self, name: bytes, vector: Vector, attributes: bytes, links: list[list[int]]
-    ) -> None:
+    def __init__(self, uid: int, name: bytes, attributes: bytes, links: list[list[int]]) -> None:
+        self.uid = uid
         self.name = name
-        self.vector = vector
         self.attributes = attributes
         self.links = links
         self.sketch = b""  # 32-bit floats, computed on first use
 
 
 @lru_cache(maxsize=8)
-def _signs(dimensions: int) -> Array:
-    return np.where(np.frombuffer(shake_128().digest(dimensions), "u1") & 1, 1.0, -1.0)
+def _places_and_signs(dimensions: int) -> tuple[Array, Array]:
+    is_positive = np.frombuffer(shake_128().digest(dimensions), "u1") & 1
+    return np.arange(dimensions) % SKETCH_DIMENSIONS, np.where(is_positive, 1.0, -1.0)
 
 
 def _fold(values: Array) -> bytes:
     """Return a count sketch: each of its components is a sum of values with pseudorandom signs."""
     if len(values) > SKETCH_DIMENSIONS:
-        places = np.arange(len(values)) % SKETCH_DIMENSIONS
-        values = np.bincount(places, weights=values * _signs(len(values)))
+        places, signs = _places_and_signs(len(values))
+        values = np.bincount(places, weights=values * signs)
     return bytes(np.where(np.abs(values) < 1e9, values, 0).astype("f4"))  # no NaN or infinity
 
 
@@ -68,7 +68,8 @@ class _Distances(dict[int, float]):
     def measure(self, uids: list[int]) -> list[int]:
         """Add these nodes, and return them. Many at once cost little more than one."""
         if new := [uid for uid in uids if uid not in self]:
-            rows = np.frombuffer(self._sketches(new), "f4").reshape(len(new), -1) - self._point
+            rows = np.frombuffer(self._sketches(new), "f4").astype("f8").reshape(len(new), -1)
+            rows -= self._point
             rows *= rows
             self.update(zip(new, np.add.reduce(rows, axis=1).tolist(), strict=True))
         return uids
@@ -81,13 +82,14 @@ class _Distances(dict[int, float]):
 class Graph:
     """Nodes by their ID. A node has up to ``m`` links in each layer, and twice that in layer 0."""
 
-    __slots__ = ("dimensions", "entry", "last_uid", "m", "nodes", "quantization")
+    __slots__ = ("dimensions", "entry", "last_uid", "m", "nodes", "quantization", "vectors")
 
     def __init__(self, dimensions: int, quantization: Quantization, m: int) -> None:
         self.dimensions = dimensions
         self.quantization = quantization
         self.m = m
         self.nodes: dict[int, GraphNode] = {}
+        self.vectors = Vectors(quantization.size_bytes(dimensions))
         self.last_uid = 0
         self.entry = 0  # the ID of the oldest node in the top layer
 
@@ -97,7 +99,7 @@ class Graph:
         return len(self.nodes[self.entry].links) - 1 if self.nodes else -1
 
     def adopt(self, nodes: dict[int, GraphNode]) -> None:
-        """Take nodes that are already linked, in the order of their IDs."""
+        """Take nodes that are already linked and in ``vectors``, in the order of their IDs."""
         self.nodes = nodes
         self.last_uid = max(nodes)
         self._choose_entry()
@@ -110,7 +112,8 @@ class Graph:
         level = min((64 - (uid * _GOLDEN % (1 << 64)).bit_length()) // 2, LEVEL_MAX)
         top_level = self.top_level
         nearest = [self.entry]
-        self.nodes[uid] = GraphNode(name, vector, attributes, [[] for _ in range(level + 1)])
+        self.vectors.add(uid, vector)
+        self.nodes[uid] = GraphNode(uid, name, attributes, [[] for _ in range(level + 1)])
         distances = self._distances_from(uid)
         if len(self.nodes) <= _SMALL:
             distances.measure(list(self.nodes))
@@ -126,6 +129,7 @@ class Graph:
         """Remove a node, link its neighbors to each other, and return it."""
         distances = self._distances_from(uid)
         node = self.nodes.pop(uid)
+        self.vectors.remove(uid)
         for layer, neighbors in enumerate(node.links):
             for other in neighbors:
                 self.nodes[other].links[layer].remove(uid)
@@ -143,7 +147,9 @@ class Graph:
 
     def _sketch(self, node: GraphNode) -> bytes:
         with np.errstate(all="ignore"):
-            node.sketch = _fold(self.quantization.direction(node.vector, self.dimensions))
+            node.sketch = _fold(
+                self.quantization.direction(self.vectors[node.uid], self.dimensions)
+            )
         return node.sketch
 
     def _sketches(self, uids: list[int]) -> bytes:
@@ -155,25 +161,25 @@ class Graph:
 
     def _search(self, distances: _Distances, starts: list[int], layer: int, beam: int) -> list[int]:
         """Return up to ``beam`` nodes of a layer, nearest first (algorithm 2 of the paper)."""
-        seen = set(starts)
-        frontier = sorted((distances[uid], uid) for uid in distances.measure(starts))[:beam]
+        reached = set(starts)
+        frontier = sorted([(distances[uid], uid) for uid in distances.measure(starts)])[:beam]
         # heapq has only min-heaps, so negated distances put the farthest node at the root.
-        best = sorted((-distance, uid) for distance, uid in frontier)
+        best = sorted([(-distance, uid) for distance, uid in frontier])
+        limit = -best[0][0] if len(best) == beam else inf  # a node must be nearer to get in
+        knows_all = len(distances) == len(self.nodes)
         for _ in range(4 * _BEAM):  # rarely reached, except in a graph from a hostile payload
-            if not frontier or frontier[0][0] > -best[0][0]:
+            if not frontier or frontier[0][0] > limit:
                 break
-            _, closest = heappop(frontier)
-            new = [uid for uid in self.nodes[closest].links[layer] if uid not in seen]
-            seen.update(new)
-            for uid in distances.measure(new):
-                distance = distances[uid]
-                if len(best) < beam:
+            links = self.nodes[heappop(frontier)[1]].links[layer]
+            for uid in links if knows_all else distances.measure(links):
+                if uid not in reached and (distance := distances[uid]) < limit:
+                    reached.add(uid)
+                    heappush(frontier, (distance, uid))
                     heappush(best, (-distance, uid))
-                elif distance < -best[0][0]:
-                    heappushpop(best, (-distance, uid))
-                else:
-                    continue
-                heappush(frontier, (distance, uid))
+                    if len(best) > beam:
+                        heappop(best)
+                    if len(best) == beam:
+                        limit = -best[0][0]
         return [uid for _, uid in sorted(best, reverse=True)]
 
     def _attach(self, uid: int, nearest: list[int], layer: int, distances: _Distances) -> None:

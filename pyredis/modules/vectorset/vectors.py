@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from array import array
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
 
 from pyredis.base.starting import load
@@ -20,7 +20,8 @@ from pyredis.protocol.resp import Error
 DIMENSIONS_MAX: Final = 1 << 16
 _WEIGHTS_MAX: Final = 1 << 19
 _INT8_MAX: Final = 127
-_BLOCK_BYTES: Final = 1 << 18  # a search copies this much at a time, which fits into a cache
+_BLOCK_BYTES: Final = 1 << 17  # a search copies this much at a time, which fits into a cache
+_BIT_COUNTS: Final = bytes(map(int.bit_count, range(256)))
 
 
 class _Numpy:
@@ -29,7 +30,7 @@ class _Numpy:
     def __getattr__(self, name: str) -> Any:
         try:
             found = vars(self)[name] = getattr(load("numpy"), name)
-        except ImportError:  # in a browser
+        except ImportError:  # in a static site that lacks it
             raise Error("ERR this command needs the package numpy on the server") from None
         return found
 
@@ -57,6 +58,64 @@ class Vector(NamedTuple):
     """For 8-bit components, the magnitude that 127 stands for."""
 
 
+class Vectors:
+    """Vectors of one size by ID. They are the rows of one buffer, so a search reads them fast.
+
+    ``ids`` and ``peaks`` have an item for each row. The order of the rows means nothing.
+    """
+
+    __slots__ = ("_data", "_norms", "_size_bytes", "ids", "peaks", "rows")
+
+    def __init__(self, size_bytes: int) -> None:
+        self._size_bytes = size_bytes
+        self._data = bytearray()
+        self._norms = array("f")
+        self.peaks = array("f")
+        self.ids = array("Q")
+        self.rows: dict[int, int] = {}  # by ID
+
+    def __getitem__(self, uid: int) -> Vector:
+        row = self.rows[uid]
+        return Vector(bytes(self._data[self._span(row)]), self._norms[row], self.peaks[row])
+
+    def add(self, uid: int, vector: Vector) -> None:
+        """Add a vector whose ID is new. Amortized O(its size)."""
+        self._data += vector.data
+        self._norms.append(vector.norm)
+        self.peaks.append(vector.peak)
+        self.rows[uid] = len(self.ids)
+        self.ids.append(uid)
+
+    def remove(self, uid: int) -> None:
+        """Remove a vector. The last one takes its row."""
+        row = self.rows[uid]
+        self.rows[self.ids[-1]] = row
+        del self.rows[uid]
+        self._data[self._span(row)] = self._data[-self._size_bytes :]
+        del self._data[-self._size_bytes :]
+        columns: tuple[array[Any], ...] = (self._norms, self.peaks, self.ids)
+        for column in columns:
+            column[row] = column[-1]
+            del column[-1]
+
+    def rows_of(self, uids: Iterable[int]) -> Array:
+        """Return the numbers of the rows that have these IDs."""
+        return np.fromiter(map(self.rows.__getitem__, uids), "intp")
+
+    def by_blocks(self, compute: Callable[[Array], Array], rows: Array, kind: str) -> Array:
+        """Return the joined results for matrices that consist of these rows, at least one."""
+        step = max(1, _BLOCK_BYTES // self._size_bytes)
+        blocks = (self._matrix(rows[at : at + step], kind) for at in range(0, len(rows), step))
+        return np.concatenate(list(map(compute, blocks)))
+
+    def _matrix(self, rows: Array, kind: str) -> Array:
+        # This is a copy: the buffer could not change its size while a view of it exists.
+        return np.frombuffer(self._data, kind).reshape(len(self.ids), -1).take(rows, axis=0)
+
+    def _span(self, row: int) -> slice:
+        return slice(row * self._size_bytes, (row + 1) * self._size_bytes)
+
+
 def _normalized(values: Array) -> tuple[Array, float]:
     """Return the unit vector and the norm. A zero vector stays as it is, with the norm 1."""
     squares = values * values
@@ -64,15 +123,6 @@ def _normalized(values: Array) -> tuple[Array, float]:
     quads = squares[0:whole:4] + squares[1:whole:4] + squares[2:whole:4] + squares[3:whole:4]
     norm = np.sqrt(np.concatenate((quads, squares[whole:])).cumsum()[-1])
     return (values / norm, float(norm)) if norm else (values, 1.0)
-
-
-def _by_blocks(compute: Callable[[Array], Array], vectors: Sequence[Vector], kind: str) -> Array:
-    """Return the joined results for matrices whose rows are the vectors, at least one."""
-    rows = [vector.data for vector in vectors]
-    step = _BLOCK_BYTES // len(rows[0])
-    blocks = (rows[at : at + step] for at in range(0, len(rows), step))
-    matrices = (np.frombuffer(b"".join(block), kind).reshape(len(block), -1) for block in blocks)
-    return np.concatenate(list(map(compute, matrices)))
 
 
 class Quantization(ABC):
@@ -91,12 +141,12 @@ class Quantization(ABC):
             values = self.direction(vector, dimensions) * np.float32(vector.norm)
         return array("f", values.tobytes())
 
-    def distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
-        """Return 1 - cosine for each vector: from 0 to 2, and 1 if a component is not finite."""
-        if not vectors:
+    def distances(self, query: Vector, vectors: Vectors, rows: Array, dimensions: int) -> Array:
+        """Return 1 - cosine for each row: from 0 to 2, and 1 if a component is not finite."""
+        if not len(rows):
             return np.empty(0)
         with np.errstate(all="ignore"):
-            found = self._distances(query, vectors, dimensions).astype("f4")
+            found = self._distances(query, vectors, rows, dimensions).astype("f4")
             return np.where(np.isnan(found), 1, found.clip(0, 2))
 
     @abstractmethod
@@ -111,7 +161,9 @@ class Quantization(ABC):
     def _quantize(self, unit: Array, norm: float) -> Vector: ...
 
     @abstractmethod
-    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array: ...
+    def _distances(
+        self, query: Vector, vectors: Vectors, rows: Array, dimensions: int
+    ) -> Array: ...
 
 
 class _Floats(Quantization):
@@ -126,13 +178,13 @@ class _Floats(Quantization):
     def _quantize(self, unit: Array, norm: float) -> Vector:
         return Vector(unit.astype("<f4").tobytes(), norm)
 
-    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
-        def negated_dots(rows: Array) -> Array:
+    def _distances(self, query: Vector, vectors: Vectors, rows: Array, dimensions: int) -> Array:
+        def negated_dots(matrix: Array) -> Array:
             # numpy may reorder additions, but must subtract from left to right.
-            return np.subtract.reduce(rows * wanted, axis=1, initial=0)
+            return np.subtract.reduce(matrix * wanted, axis=1, initial=0)
 
         wanted = np.frombuffer(query.data, "<f4").astype("f8")  # which makes each product exact
-        return 1 + _by_blocks(negated_dots, vectors, "<f4")
+        return 1 + vectors.by_blocks(negated_dots, rows, "<f4")
 
 
 class _Bytes(Quantization):
@@ -151,11 +203,13 @@ class _Bytes(Quantization):
         levels = np.where(np.abs(scaled) < 128, scaled + np.copysign(0.5, scaled), 0)
         return Vector(levels.astype("i1").tobytes(), norm, peak)
 
-    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
-        wanted = np.frombuffer(query.data, "i1").astype("i4")  # so the sums are exact in any order
-        dots = _by_blocks(lambda rows: np.einsum("ij,j", rows, wanted), vectors, "i1").astype("f4")
-        steps = np.array([vector.peak for vector in vectors], "f4") / _INT8_MAX
-        return 1 - dots * (steps * np.float32(query.peak / _INT8_MAX))
+    def _distances(self, query: Vector, vectors: Vectors, rows: Array, dimensions: int) -> Array:
+        # Integers make each sum exact in any order. And for a product of floats, OpenBLAS would map
+        # 32 MB, and end the process if the system refused them.
+        wanted = np.frombuffer(query.data, "i1").astype("i4")
+        dots = vectors.by_blocks(lambda matrix: np.einsum("ij,j", matrix, wanted), rows, "i1")
+        steps = np.frombuffer(vectors.peaks, "f4")[rows] / _INT8_MAX
+        return 1 - dots.astype("f4") * (steps * np.float32(query.peak / _INT8_MAX))
 
 
 class _Bits(Quantization):
@@ -177,10 +231,13 @@ class _Bits(Quantization):
         bits = np.packbits(unit > 0, bitorder="little").tobytes()
         return Vector(bits.ljust(self.size_bytes(len(unit)), b"\0"), norm)
 
-    def _distances(self, query: Vector, vectors: Sequence[Vector], dimensions: int) -> Array:
-        wanted = int.from_bytes(query.data)
-        counts = [(wanted ^ int.from_bytes(vector.data)).bit_count() for vector in vectors]
-        return 2 * np.array(counts) / dimensions
+    def _distances(self, query: Vector, vectors: Vectors, rows: Array, dimensions: int) -> Array:
+        def differing_bits(matrix: Array) -> Array:
+            counts = (matrix ^ wanted).tobytes().translate(_BIT_COUNTS)
+            return np.frombuffer(counts, "u1").reshape(matrix.shape).sum(axis=1, dtype="i4")
+
+        wanted = np.frombuffer(query.data, "u1")
+        return 2 * vectors.by_blocks(differing_bits, rows, "u1") / dimensions
 
 
 FLOATS: Final = _Floats()
