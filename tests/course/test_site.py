@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -51,6 +52,23 @@ def test_a_link_starts_python_after_a_click_and_stories_equal_those_of_cpython(
         assert page.locator(".notice.alert").inner_text().startswith("Lua scripts cannot run")
         for name in ("power-cuts", "sentinels/majority", "cluster/majority"):
             assert differences(page, SHIPPED / f"{name}.txt") == [], name
+
+
+@pytest.mark.timeout(400)
+def test_numpy_is_loaded_only_for_vector_sets(browser: Any, url: str, tmp_path: Path) -> None:
+    plain, vectors = tmp_path / "plain.txt", tmp_path / "vectors.txt"
+    plain.write_text("nodes a\nend 1s\n")
+    vectors.write_text(
+        "nodes a\nload w to a mix vectors\nat 100ms a: VADD v VALUES 3 1 2 3 e\n"
+        "at 200ms a: VSIM v VALUES 3 3 2 1 WITHSCORES\nend 1s\n"
+    )
+    with watched_page(browser, url) as page:
+        requested = []
+        page.context.on("request", lambda request: requested.append(request.url))
+        page.goto(url)
+        for path, count in ((plain, 0), (vectors, 1)):
+            assert differences(page, path) == []
+            assert requested.count(f"{url}numpy.zip") == count
 
 
 @pytest.mark.timeout(400)

@@ -6,6 +6,7 @@
     lessons/NUMBER.json         a lesson's first run, which is shown while Python starts
     pyredis.zip                 this package, its dependencies, and the files in $PYREDIS_COURSE
     pyodide/                    CPython compiled to WebAssembly, from the npm package
+    numpy.zip                   numpy's wheel for it, which only a run with vector sets loads
 
 The page loads nothing from other origins.
 """
@@ -34,6 +35,13 @@ PYODIDE: Final = "pyodide@314.0.8"
 _SHA512: Final = base64.b64decode(
     "74Wq1kXOC+CCEzAfxuRAO701nAcCMLjf8NrwvWpu8S41dVMXwXmLQ05dYB+F4e46AdnGo0oq7YHSVUpHsoarLQ=="
 )
+NUMPY: Final = (
+    "numpy==2.6.0",
+    "--python-version=3.14",
+    "--platform=pyemscripten_2026_0_wasm32",
+)
+"""What ``pip download`` needs to find numpy's wheel for that Pyodide."""
+_NUMPY_SHA256: Final = "25d2d483a1f15de63ea4a840f2ba0995bcf6e752a51394d67d3460632022a7fc"
 _PYODIDE_FILES: Final = (
     "pyodide.mjs",
     "pyodide.asm.mjs",
@@ -84,6 +92,13 @@ def site_files(sandbox: Sandbox, pyodide_archive: bytes) -> dict[str, bytes]:
         "pyredis.zip": _zip(dict(_sources())),
         **pyodide,
     }
+
+
+def numpy_files(wheel: bytes) -> dict[str, bytes]:
+    """Return the files that a site needs for vector sets. Raises SiteError."""
+    if hashlib.sha256(wheel).hexdigest() != _NUMPY_SHA256:
+        raise SiteError(f"the wheel from pip is not that of {NUMPY[0]}: its SHA-256 differs")
+    return {"numpy.zip": wheel}
 
 
 def _first_runs(sandbox: Sandbox, lessons: list[Json]) -> Iterator[tuple[str, bytes]]:

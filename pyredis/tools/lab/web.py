@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pyredis.base.system.interpreter import python_command
 from pyredis.course.web.worker import Worker
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.web.api import Experiment, Json, RequestError, Sandbox
@@ -158,7 +159,7 @@ def _answer_requests(sandbox: Sandbox, port: int | None, *, opens: bool, fragmen
 
 def _site(options: argparse.Namespace) -> int:
     """Implement ``site``: write the files into a new or empty directory, or over an older site."""
-    from pyredis.course.web.site import PYODIDE, SiteError, site_files
+    from pyredis.course.web.site import NUMPY, PYODIDE, SiteError, numpy_files, site_files
 
     directory: Path = options.directory
     sandbox = _sandbox(options.files, options.seed, options.without)
@@ -171,6 +172,10 @@ def _site(options: argparse.Namespace) -> int:
             raise LabError(f"{directory} is neither empty nor an earlier site")
         archive = options.pyodide.read_bytes() if options.pyodide else _npm_pack(PYODIDE)
         files = site_files(sandbox, archive)
+        if (wheel := _pip_download(NUMPY)) is not None:
+            files |= numpy_files(wheel)
+        else:
+            print("pip could not fetch numpy, so this site refuses vector sets.", file=sys.stderr)
         for name, data in files.items():
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             write_file(directory / name, data)
@@ -196,3 +201,14 @@ def _npm_pack(package: str) -> bytes:
         for path in Path(folder).glob("*.tgz"):
             return path.read_bytes()
     raise LabError(f"npm could not fetch Pyodide; {advice}")
+
+
+def _pip_download(arguments: Sequence[str]) -> bytes | None:
+    """Return a wheel, or None if pip is missing or fails. pip applies the user's settings."""
+    with tempfile.TemporaryDirectory() as folder:
+        options = ("--no-deps", "--only-binary=:all:", "--no-input", "--retries=1")
+        command = python_command("-m", "pip", "download", *options, f"--dest={folder}", *arguments)
+        subprocess.run(command, cwd=folder, capture_output=True, check=False)
+        for path in Path(folder).glob("*.whl"):
+            return path.read_bytes()
+    return None
