@@ -314,7 +314,7 @@ class Database:
         if self.ks.observed:
             self.notify(key, event, subkeys)
         if self.observer is not None:
-            self.observer.changed(key, event)
+            self.observer.changed(key, event, subkeys)
 
     def changed_silently(self, key: bytes, count: int = 1) -> None:
         """Report a modification that emits no notification and does not affect WATCH.

@@ -19,8 +19,10 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
+    from pyredis.data.keyspace.unit import Subkeys
 
 _TTL_EVENTS: Final = frozenset(("expire", "persist", "hexpire", "hpersist"))
+_FIELD_EVENTS: Final = frozenset(("hset", "hincrby", "hincrbyfloat"))
 
 
 class Observer(Protocol):
@@ -29,10 +31,10 @@ class Observer(Protocol):
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """Record that a key was set to ``new``. ``old`` is its previous value, or None."""
 
-    def changed(self, key: bytes, event: str = "") -> None:
+    def changed(self, key: bytes, event: str = "", subkeys: Subkeys = ()) -> None:
         """Record that the value of a key may have been modified in place.
 
-        ``event`` is the name of the keyspace notification, if there is one.
+        ``event`` and ``subkeys`` are those of the keyspace notification, if there is one.
         """
 
     def expiry_added(self) -> None:
@@ -60,6 +62,9 @@ class Indexer(Protocol):
 
     def note_change(self, key: bytes, *, is_ttl_only: bool) -> bool:
         """Note that the value or a TTL of a key changes. Return whether it must be indexed."""
+
+    def pass_over(self, key: bytes, field: bytes) -> bool:
+        """Record the write of one hash field if it needs no indexing. Return whether it did."""
 
     def apply_changes(self) -> None:
         """Index the keys that were noted."""
@@ -100,10 +105,12 @@ class Relay(Observer):
             self.values.add(key, new)
         self._index_later(key)
 
-    def changed(self, key: bytes, event: str = "") -> None:
+    def changed(self, key: bytes, event: str = "", subkeys: Subkeys = ()) -> None:
         if self._account is not None:
             self._account.changed(key, event)
-        self._index_later(key, is_ttl_only=event in _TTL_EVENTS)
+        field = subkeys if event in _FIELD_EVENTS and isinstance(subkeys, bytes) else None
+        if field is None or self.indexer is None or not self.indexer.pass_over(key, field):
+            self._index_later(key, is_ttl_only=event in _TTL_EVENTS)
 
     def expiry_added(self) -> None:
         if self._account is not None:

@@ -35,9 +35,10 @@ value it saves 0, because ``measure_changed`` adds the whole size when it first 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.records import holder
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.keyspace import NO_LIMIT
@@ -69,7 +70,7 @@ def entry_bytes(db: Database, key: bytes) -> int:
     return key_bytes(db, key) + type_of(value).memory_bytes(value)
 
 
-@dataclass(slots=True)
+@holder
 class Totals:
     """The sums over the accounts of all databases. A full cache needs them after every write."""
 
@@ -140,7 +141,7 @@ class MemoryAccount:
             self._measure_later(key)
         self._grow(growth)
 
-    def changed(self, key: bytes, event: str = "") -> None:
+    def changed(self, key: bytes, event: str = "", subkeys: object = ()) -> None:
         """Record that the value of ``key`` may have been modified in place."""
         if self._is_mutable(key):
             self._measure_later(key)

@@ -37,6 +37,10 @@ _DEFAULT_STOP_WORDS: Final = frozenset(
 )
 STEMMED_LENGTH_MAX: Final = 64  # no language has longer words, and they would fill the cache
 
+# PyStemmer refuses the surrogates that stand for invalid UTF-8, so it gets private-use characters.
+_TO_PRIVATE: Final = {0xDC00 + byte: 0x10FE00 + byte for byte in range(0x80, 0x100)}
+_FROM_PRIVATE: Final = {private: surrogate for surrogate, private in _TO_PRIVATE.items()}
+
 _SEPARATORS: Final = re.escape(" \t" + string.punctuation.replace("_", "").replace("\\", ""))
 _PLAIN_WORD: Final = re.compile(f"[^{_SEPARATORS}]+")
 _SHORT_LENGTH_MAX: Final = 4096  # of a text that is split without a pause
@@ -106,8 +110,11 @@ def stem_of(word: str, language: str) -> str:
     if len(word) > STEMMED_LENGTH_MAX or word[-1:].isdigit():
         return word
     # A stemmer has state, and the servers of a test run in several threads, so none is shared.
-    stem: str = require(STEMMERS).stemmer(language).stemWord(word)
-    return stem
+    stemmer = require(STEMMERS).stemmer(language)
+    try:
+        return str(stemmer.stemWord(word))
+    except UnicodeEncodeError:
+        return str(stemmer.stemWord(word.translate(_TO_PRIVATE))).translate(_FROM_PRIVATE)
 
 
 def tags_of(text: str, field: TagField) -> Iterator[str]:

@@ -196,12 +196,16 @@ class Index:
 
     def _enter(self, entry: Entry) -> int:
         """Record a write in the table, and return the ID of its document."""
-        self.last_id += 1
-        document = self.ids.setdefault(entry.key, self.last_id)
+        document = self.ids.setdefault(entry.key, self.last_id + 1)
         self.entries[document] = entry
         self.entries_bytes += entry.memory_bytes
-        self.last_writes[document] = self.last_id
+        self.count_write(entry.key)
         return document
+
+    def count_write(self, key: bytes) -> None:
+        """Make a document the one that was written last."""
+        self.last_id += 1
+        self.last_writes[self.ids[key]] = self.last_id
 
     def discard(self, key: bytes) -> Work:
         """Remove a document if it is present."""

@@ -139,6 +139,18 @@ class LiveIndex:
         self._measure()
         return True
 
+    def is_unaffected_by(self, key: bytes, field: bytes) -> bool:
+        """Return whether a refresh after the write of a hash field would only count that write."""
+        definition = self.index.definition
+        return (
+            field not in definition.paths
+            and definition.filter is None
+            and key in self.index.ids
+            and not (self._backlog or self._unfinished or key in self._hidden)
+            # The write may have removed the TTL of its field.
+            and self._deadlines.when.get(key) == self._db.expires.get(key)
+        )
+
     def advance(self) -> None:
         """Do the next piece of work. The index must not be current."""
         if self._unfinished:

@@ -184,6 +184,13 @@ class Definition:
         return frozenset(filter(None, (self.language_field, self.score_field, self.payload_field)))
 
     @cached_property
+    def paths(self) -> frozenset[bytes]:
+        """The paths at which the index reads a document, apart from those of its filter."""
+        options = (self.language_field, self.score_field, self.payload_field)
+        paths = (*options, *(field.path for field in self.fields))
+        return frozenset(path for path in paths if path is not None)
+
+    @cached_property
     def text_fields(self) -> tuple[TextField, ...]:
         """The fields in which words can be found."""
         indexed = (field for field in self.fields if not field.is_unindexed)

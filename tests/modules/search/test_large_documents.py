@@ -122,6 +122,34 @@ def test_a_change_of_an_unindexed_field_indexes_nothing(client: EngineClient) ->
     assert client("FT.SEARCH", "items", "w1", "NOCONTENT") == [2, b"second", b"first"]
 
 
+def test_writes_of_single_fields_leave_the_same_index_as_in_transactions() -> None:
+    rng = Random(1)
+    direct, transacting = clients = new_client(), new_client()
+    for each in clients:
+        send(each, "FT.CREATE items SCORE_FIELD score SCHEMA a TEXT b TEXT WEIGHT 2 n NUMERIC")
+    for _ in range(400):
+        key, field = rng.choice("xyz"), rng.choice(["a", "b", "n", "score", "views", "views"])
+        text = rng.choice(["1", "0.5", "red runs", "red running red"])
+        requests = [["HSET", key, field, text], ["HINCRBY", key, field, 1]] * 4
+        request = rng.choice([*requests, ["DEL", key], ["HEXPIRE", key, 9, "FIELDS", 1, field]])
+        direct(*request)
+        for command in (["MULTI"], request, ["EXEC"]):
+            transacting(*command)
+        for query in ("*", "run | 1"):
+            search = ["FT.SEARCH", "items", query, "WITHSCORES"]
+            assert direct(*search) == transacting(*search)
+        assert sizes(direct) == sizes(transacting)
+
+
+def test_a_word_with_invalid_utf8_has_a_stem() -> None:
+    client = new_client()
+    send(client, "FT.CREATE items SCHEMA text TEXT")
+    client("HSET", "key", "text", b"caf\xe9teria\xffs walk\xe9aring")
+    assert client("FT.SEARCH", "items", b"walk\xe9ar", "NOCONTENT") == [1, b"key"]
+    client("HSET", "private", "text", "walk\U0010fee9aring")  # what stands for that byte
+    assert client("FT.SEARCH", "items", b"walk\xe9ar", "NOCONTENT") == [1, b"key"]
+
+
 def test_a_large_document_is_evicted_in_the_background(client: EngineClient) -> None:
     empty_bytes = client.node.memory.index_bytes
     client("JSON.SET", "large", "$", json.dumps(document(LARGE)))

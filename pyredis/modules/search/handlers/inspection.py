@@ -202,7 +202,7 @@ def _sizes(index: Index) -> dict[bytes, Reply]:
     return {
         b"num_docs": len(index),
         b"max_doc_id": index.last_id,
-        b"num_terms": len(index.text.document_frequencies),
+        b"num_terms": len(index.text.vocabulary),
         b"num_records": postings,
         b"inverted_sz_mb": postings_bytes / _MB,
         b"vector_index_sz_mb": sum(each.memory_bytes for each in index.vectors.values()) / _MB,

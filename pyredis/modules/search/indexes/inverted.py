@@ -13,6 +13,7 @@ Source: Manning, Raghavan and Schütze, sections 1.2 and 2.4.2.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
 from typing import Final, TypeAlias
@@ -31,10 +32,21 @@ _POSTING_BYTES: Final = 150
 _DOCUMENT_BYTES: Final = 90
 
 
-class InvertedIndex:
-    """The postings of each term, and the sorted *vocabulary* of all terms."""
+def count_down(counts: Counter[str], term: str) -> None:
+    """Subtract 1 from the count of a term, and forget the term at 0."""
+    counts[term] -= 1
+    if not counts[term]:
+        counts.pop(term)
 
-    def __init__(self) -> None:
+
+class InvertedIndex:
+    """The postings of each term, and the sorted *vocabulary* of all terms.
+
+    Several indexes can keep a ``shared_vocabulary``, which counts those of them that have a term.
+    """
+
+    def __init__(self, shared_vocabulary: Counter[str] | None = None) -> None:
+        self._shared_vocabulary = shared_vocabulary
         self._postings: dict[str, dict[int, Positions]] = {}
         self._vocabulary = SortedList()
         self._terms_by_document: dict[int, tuple[str, ...]] = {}
@@ -56,16 +68,19 @@ class InvertedIndex:
     def add(self, document: int, terms: Mapping[str, Positions]) -> Work:
         """Add a new document. O(its terms), and O(log vocabulary) for each new term."""
         self._terms_by_document[document] = tuple(terms)
+        self.posting_count += len(terms)
+        self.position_count += sum(map(len, terms.values()))
+        self._character_count += sum(map(len, terms))
+        postings = self._postings
         for group in in_groups(terms):
             for term in group:
-                postings = self._postings.get(term)
-                if postings is None:
-                    postings = self._postings[term] = {}
+                try:
+                    postings[term][document] = terms[term]
+                except KeyError:
+                    postings[term] = {document: terms[term]}
                     self._vocabulary.add(term)
-                positions = postings[document] = terms[term]
-                self.position_count += len(positions)
-            self.posting_count += len(group)
-            self._character_count += sum(map(len, group))
+                    if self._shared_vocabulary is not None:
+                        self._shared_vocabulary[term] += 1
             yield
 
     def discard(self, document: int) -> Work:
@@ -77,6 +92,8 @@ class InvertedIndex:
                 if not postings:
                     del self._postings[term]
                     self._vocabulary.remove(term)
+                    if self._shared_vocabulary is not None:
+                        count_down(self._shared_vocabulary, term)
             self.posting_count -= len(group)
             self._character_count -= sum(map(len, group))
             yield

@@ -9,12 +9,17 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Mapping
-from functools import lru_cache
 from typing import Final, NamedTuple
 
-from pyredis.modules.search.analysis import STEMMED_LENGTH_MAX, stem_of, stop_words_of, words_of
+from pyredis.modules.search.analysis import (
+    LANGUAGES,
+    STEMMED_LENGTH_MAX,
+    stem_of,
+    stop_words_of,
+    words_of,
+)
 from pyredis.modules.search.arguments import encode
-from pyredis.modules.search.indexes.inverted import InvertedIndex, Positions
+from pyredis.modules.search.indexes.inverted import InvertedIndex, Positions, count_down
 from pyredis.modules.search.schema import Definition, TextField
 from pyredis.modules.search.work import Work, in_groups
 
@@ -23,6 +28,7 @@ STEM_MARK: Final = "\0"
 
 _STEMMED_BYTES_MIN: Final = 4
 _ELEMENT_GAP: Final = 100  # positions between the strings of an array, which no phrase spans
+_KNOWN_WORDS_MAX: Final = 65_536  # the vocabulary of a large collection of texts
 _TERM_BYTES: Final = 40
 _DOCUMENT_BYTES: Final = 110
 
@@ -53,16 +59,23 @@ class TextIndex:
         self._fields = definition.text_fields
         self._sizes: dict[int, Size] = {}
         self.stop_words = stop_words_of(definition)
-        self.by_field = {field.name: InvertedIndex() for field in self._fields}
-        self.document_frequencies: Counter[str] = Counter()
-        """For each term, the number of documents that have it in any field."""
+        self.vocabulary: Counter[str] = Counter()
+        """For each term, the number of fields that have it."""
+        self.by_field = {field.name: InvertedIndex(self.vocabulary) for field in self._fields}
+        # For each term, its postings that are of a document which has it in an earlier field, too.
+        self._repeats: Counter[str] = Counter()
         self.total_length = 0
 
     @property
     def memory_bytes(self) -> int:
         """An estimate of the memory in use. O(fields)."""
-        own = _TERM_BYTES * len(self.document_frequencies) + _DOCUMENT_BYTES * len(self._sizes)
+        own = _TERM_BYTES * len(self.vocabulary) + _DOCUMENT_BYTES * len(self._sizes)
         return own + sum(inverted.memory_bytes for inverted in self.by_field.values())
+
+    def document_frequency(self, term: str) -> int:
+        """Return the number of documents that have a term in any field. O(fields)."""
+        postings = sum(len(inverted.postings(term)) for inverted in self.by_field.values())
+        return postings - self._repeats[term]
 
     def size_of(self, document: int) -> Size:
         """Return the size of a document's text."""
@@ -82,27 +95,28 @@ class TextIndex:
                 weight = frequency_weight(field, mark)
                 for group in in_groups(terms):
                     for term in group:
-                        frequencies[term] = frequencies.get(term, 0) + weight * len(terms[term])
+                        if term in frequencies:
+                            frequencies[term] += weight * len(terms[term])
+                            self._repeats[term] += 1
+                        else:
+                            frequencies[term] = weight * len(terms[term])
                     yield
             length += frequency_weight(field, "") * sum(map(len, words.values()))
         if frequencies:
             self._sizes[document] = Size(length, max(frequencies.values()))
             self.total_length += length
-            self.document_frequencies.update(frequencies.keys())
 
     def discard(self, document: int) -> Work:
         """Remove a document if it is present."""
         self.total_length -= self._sizes.pop(document, _NO_TEXT).length
-        terms: set[str] = set()
+        earlier: set[str] = set()
         for inverted in self.by_field.values():
-            terms.update(inverted.terms_of(document))
+            for group in in_groups(earlier.intersection(inverted.terms_of(document))):
+                for term in group:
+                    count_down(self._repeats, term)
+                yield
+            earlier.update(inverted.terms_of(document))
             yield from inverted.discard(document)
-        for group in in_groups(terms):
-            for term in group:
-                self.document_frequencies[term] -= 1
-                if not self.document_frequencies[term]:
-                    self.document_frequencies.pop(term)
-            yield
 
 
 class _Reader:
@@ -110,7 +124,7 @@ class _Reader:
 
     def __init__(self, stop_words: frozenset[str], language: str) -> None:
         self._stop_words = stop_words
-        self._language = language
+        self._terms = _KNOWN_WORDS[language]
         self._next_position = 0
 
     def read(
@@ -120,15 +134,14 @@ class _Reader:
         found = yield from self._number_words(field, texts)
         words: dict[str, Positions] = {}
         stems: dict[str, Positions] = {}
-        is_stemmed = not field.is_unstemmed
+        terms, is_stemmed = self._terms, not field.is_unstemmed
         for group in in_groups(found):
             for word in group:
-                positions = words[word] = tuple(found[word])
-                if not is_stemmed or len(word) > STEMMED_LENGTH_MAX:
-                    continue
-                if stem := _stem_term(word, self._language):
-                    if stem in stems:
-                        positions = tuple(sorted(stems[stem] + positions))
+                term, stem = terms[word] if is_stemmed else (word, "")
+                positions = words[term] = tuple(found[word])
+                if stem in stems:
+                    stems[stem] = tuple(sorted(stems[stem] + positions))
+                elif stem:
                     stems[stem] = positions
             yield
         return words, stems
@@ -137,22 +150,40 @@ class _Reader:
         self, field: TextField, texts: Iterable[str]
     ) -> Generator[None, None, Mapping[str, list[int]]]:
         positions: defaultdict[str, list[int]] = defaultdict(list)
-        position = self._next_position
+        position, stop_words = self._next_position, self._stop_words
         for text in texts:
+            start = position
             for group in in_groups([""] if field.indexes_empty and not text else words_of(text)):
                 for word in group:
-                    if word is not None and word not in self._stop_words:
+                    if word is not None and word not in stop_words:
                         positions[word].append(position)
                         position += 1
-                        self._next_position = position
                 yield
+            if position > start:
+                self._next_position = position
             position += _ELEMENT_GAP - 1
             yield  # An array may have any number of strings without words.
         return positions
 
 
-@lru_cache(maxsize=65_536)  # the vocabulary of a large collection of texts
-def _stem_term(word: str, language: str) -> str:
-    """Return the term for the stem of a word, or "" if the word needs none."""
-    stem = stem_of(word, language) if len(encode(word)) >= _STEMMED_BYTES_MIN else word
-    return "" if stem == word else STEM_MARK + stem
+class _KnownWords(dict[str, tuple[str, str]]):
+    """For each word of a language, its own term and that of its stem, or "" if it needs none.
+
+    All documents thus share the strings, which saves memory and makes later lookups faster.
+    """
+
+    def __init__(self, language: str) -> None:
+        self._language = language
+
+    def __missing__(self, word: str) -> tuple[str, str]:
+        if len(word) > STEMMED_LENGTH_MAX:
+            return word, ""
+        if sum(map(len, _KNOWN_WORDS.values())) >= _KNOWN_WORDS_MAX:
+            for known in _KNOWN_WORDS.values():
+                known.clear()
+        stem = stem_of(word, self._language) if len(encode(word)) >= _STEMMED_BYTES_MIN else word
+        terms = self[word] = word, "" if stem == word else STEM_MARK + stem
+        return terms
+
+
+_KNOWN_WORDS: Final = {language: _KnownWords(language) for language in LANGUAGES}

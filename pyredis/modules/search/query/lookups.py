@@ -86,7 +86,7 @@ class Term(Operator):
         return found
 
     def _scores(self, matches: Documents, scorer: Scorer) -> Scores:
-        idf = scorer.idf(self._index.text.document_frequencies[self._term])
+        idf = scorer.idf(self._index.text.document_frequency(self._term))
         return {
             document: scorer.of_term(document, frequency, idf)
             for document, frequency in self._frequencies(matches).items()
