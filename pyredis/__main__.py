@@ -15,7 +15,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
-from pyredis.base.starting import importing
+from pyredis.base.starting import importing, load
 from pyredis.base.system.console import ignore_locale
 
 if TYPE_CHECKING:
@@ -80,8 +80,7 @@ if __name__ == "__main__":
     first = "".join(sys.argv[1:2])
     if first[:1].isalpha() and first.replace("-", "").isalpha() and not os.path.exists(first):
         # A word such as "lab" is a command of ``pyredis``. The server itself imports no tool.
-        import runpy
-
-        if first in runpy.run_module("pyredis.tools.cli")["COMMANDS"]:
-            runpy.run_module("pyredis.tools.cli", run_name="__main__")
+        tools = load("pyredis.tools.cli")
+        if first in tools.COMMANDS:
+            sys.exit(tools.main())
     sys.exit(main())

@@ -25,7 +25,6 @@ from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_cluster_port
 from pyredis.local.waiting import wait_until
 from pyredis.protocol.client.blocking import (
-    CONNECTION_LOST,
     Client,
     Target,
     TransportError,
@@ -33,6 +32,7 @@ from pyredis.protocol.client.blocking import (
 )
 from pyredis.protocol.client.info import parse_info
 from pyredis.protocol.client.replies import Failure, Reply
+from pyredis.protocol.client.tls import CONNECTION_LOST
 
 START_S: Final = 60.0
 STOP_S: Final = 20.0  # a primary waits for its replicas for ten seconds

@@ -25,8 +25,9 @@ from pyredis.lab.scenario.actions.network import RouteChange
 from pyredis.lab.scenario.vocabulary import Deployment
 from pyredis.local import Member, NodeSpec, StartError, State
 from pyredis.local.process import START_S
-from pyredis.protocol.client.blocking import Target, tls_context
+from pyredis.protocol.client.blocking import Target
 from pyredis.protocol.client.replies import NO_ANSWER, Push, Reply, ReplyReader
+from pyredis.protocol.client.tls import tls_context
 from pyredis.protocol.resp import encode_command
 from pyredis.testbed.probes.hub import Directory, Hub, probed
 from pyredis.testbed.route_changes import routes_after

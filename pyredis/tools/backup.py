@@ -23,8 +23,6 @@ from pyredis.persistence.rdb.format import RdbError
 from pyredis.protocol.client.blocking import Client, ResponseError, Target
 from pyredis.protocol.client.info import parse_info, parse_pairs
 from pyredis.protocol.hash_slots import slot_of
-from pyredis.tools.cluster.inspector import Inspector
-from pyredis.tools.cluster.views import disputed, uncovered
 from pyredis.tools.console import (
     Arguments,
     ToolError,
@@ -125,6 +123,10 @@ def _monitored(sentinel: Target, login: Target) -> list[Source]:
 
 def _shards(entry: Target) -> list[Source]:
     """Return the primaries of a cluster, by slot. Raises ToolError unless each slot has one."""
+    # Importing these takes longer than the backup of a small node.
+    from pyredis.tools.cluster.inspector import Inspector
+    from pyredis.tools.cluster.views import disputed, uncovered
+
     with closing(Inspector(entry)) as inspector:
         views = inspector.primaries()
         if missing := uncovered(views):
@@ -160,7 +162,7 @@ def _fetch(source: Source, path: str) -> int:
     with suppress(RdbError):  # A valid snapshot of Redis may have values that pyredis cannot load.
         return _count_keys(source, loaded_names(path))
     try:
-        return _count_keys(source, (key.name for _, key in read_keys(path)))
+        return _count_keys(source, (key.name for _, key in read_keys(path, packs=True)))
     except RdbError as error:
         raise ToolError(f"The snapshot of {source.target.name} is not valid: {error}") from error
 

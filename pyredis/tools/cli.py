@@ -6,7 +6,9 @@ If it is invoked under the name of a Redis program, for example through a symbol
 
 from __future__ import annotations
 
+import gc
 import importlib
+import io
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -70,6 +72,10 @@ COMMANDS: Final = {
     ),
 }
 NAMES: Final = {f"redis-{name}": name for name in ("server", "sentinel", "cli", "check-aof")}
+_PRINT_DATA: Final = ("cli", "rdb")
+_READ_IN_CHUNKS: Final = ("cli", "check-aof", "rdb", "backup")
+_OBJECTS_PER_CHUNK: Final = 50_000
+"""These tools free a chunk's objects together, so collecting garbage within one would find none."""
 USAGE: Final = (
     "Usage: pyredis <command> [arguments]\n\n"
     + "".join(f"  {name:12}{command.summary}\n" for name, command in COMMANDS.items())
@@ -111,7 +117,23 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
             print(f"pyredis: unknown command {words[0]!r}\n\n{USAGE}", end="", file=sys.stderr)
             return 2
         title = f"pyredis {words.pop(0)}"
+    if arguments is None and program in _READ_IN_CHUNKS:
+        gc.set_threshold(_OBJECTS_PER_CHUNK)
+    if arguments is None and program in _PRINT_DATA:
+        _buffer_output()
     return _guarded(lambda: _run(program, words, title), title)
+
+
+def _buffer_output() -> None:
+    """Undo PYTHONUNBUFFERED, which many containers set, for standard output.
+
+    Each line would be a system call, and nothing would notice if a full disk took only a part.
+    """
+    out = sys.stdout
+    if isinstance(out, io.TextIOWrapper) and isinstance(out.buffer, io.FileIO):
+        sys.stdout = open(  # noqa: SIM115
+            out.fileno(), "w", encoding=out.encoding, errors=out.errors, newline="\n", closefd=False
+        )
 
 
 def _describe(words: list[str]) -> int:

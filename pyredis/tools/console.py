@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import argparse
 import contextlib
-import io
 import os
 import shutil
 import signal
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, BinaryIO, Final, NoReturn, TextIO
 
 from pyredis.base.system import files, signals
@@ -102,23 +101,14 @@ class Progress:
         return bar
 
 
-def format_table(rows: Iterable[Sequence[str]], align: str) -> str:
+def format_table(rows: Sequence[Sequence[str]], align: str) -> str:
     """Return rows as a plain-text table, without a final newline.
 
     ``align`` has ``<`` (left) or ``>`` (right) for each column. Cells are never wrapped or cut.
     """
-    from rich.console import Console
-    from rich.table import Table
-    from rich.text import Text
-
-    table = Table(box=None, show_header=False, pad_edge=False)
-    for side in align:
-        table.add_column(justify="left" if side == "<" else "right")
-    for row in rows:
-        table.add_row(*map(Text, row))
-    out = io.StringIO()
-    Console(file=out, width=sys.maxsize, color_system=None).print(table)
-    return "\n".join(line.rstrip() for line in out.getvalue().rstrip("\n").split("\n"))
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    layout = "  ".join(f"{{:{side}{width}}}" for side, width in zip(align, widths, strict=True))
+    return "\n".join(layout.format(*row).rstrip() for row in rows)
 
 
 class Arguments(argparse.ArgumentParser):

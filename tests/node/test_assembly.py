@@ -148,10 +148,28 @@ def test_nothing_of_the_process_is_imported(module: str, unwanted: set[str]) -> 
     assert not (process | unwanted).intersection(imported)
 
 
+@pytest.mark.parametrize(
+    ("tool", "unwanted"),
+    [
+        ("redis_cli.command", {"ssl", "dataclasses", "hashlib", "pyredis.config"}),
+        ("files.rdb_view", {"ssl", "dataclasses", "pyredis.engine"}),
+        ("backup", {"ssl", "pyredis.local", "pyredis.engine"}),
+        ("cluster.command", {"rich", "pyredis.engine"}),
+    ],
+)
+def test_a_tool_imports_only_what_it_needs(tool: str, unwanted: set[str]) -> None:
+    program = (
+        "import sys; before = {*sys.modules};"
+        f"import pyredis.tools.cli, pyredis.tools.{tool}; print(*{{*sys.modules}} - before)"
+    )
+    imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    assert not unwanted.intersection(imported)
+
+
 def test_rarely_needed_modules_are_not_imported() -> None:
     program = (
         "import sys, pyredis.server.data_node, pyredis.commands.table as table;"
         "table.command_table(); print(*sys.modules)"
     )
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert not {"hashlib", "sortedcontainers", "xxhash"}.intersection(imported)
+    assert not {"hashlib", "json", "sortedcontainers", "xxhash"}.intersection(imported)

@@ -16,7 +16,7 @@ def requests(client: EngineClient, key: str) -> list[list[bytes]]:
     db = client.engine.ks.dbs[0]
     value = db.data[key.encode()]
     wire = b"".join(type_of(value).commands(key.encode(), value))
-    return [item.argv for item in AofReader().feed(wire)]
+    return [argv for item in AofReader().feed(wire) for argv in item.commands]
 
 
 def test_collections_are_written_in_batches(client: EngineClient) -> None:
@@ -110,7 +110,7 @@ def test_databases_functions_and_expiries_are_written(client: EngineClient) -> N
     reported: list[int] = []
     wire = b"".join(write(client.engine.ks.dbs, [b"#!lua name=x"], 17, reported.append))
     assert wire.startswith(b"#TS:17\r\n")
-    assert [item.argv for item in AofReader().feed(wire) if item.argv] == [
+    assert [argv for item in AofReader().feed(wire) for argv in item.commands] == [
         [b"FUNCTION", b"LOAD", b"#!lua name=x"],
         [b"SELECT", b"0"],
         [b"SET", b"a", b"1"],

@@ -260,8 +260,7 @@ def requests(data: bytes) -> list[Argv]:
     items = reader.feed(data)
     assert reader.finish() == ""
     found: list[Argv] = []
-    for item in items:
-        argv = normalized(item.argv)
+    for argv in (normalized(command) for item in items for command in item.commands):
         if argv[0] == b"XGROUP" and b"ENTRIESREAD" in argv:
             continue  # since 7.2, Redis adds this to the XCLAIM of an XREADGROUP
         if argv[0] == b"SELECT" and found and found[-1] == MULTI:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from itertools import accumulate
 from random import Random
 
 import pytest
@@ -25,7 +24,7 @@ def read(data: bytes) -> tuple[list[list[bytes]], int, str]:
         end = reader.finish()
     except Malformed as error:
         end = str(error)
-    return [item.argv for item in items], reader.good, end
+    return [argv for item in items for argv in item.commands], reader.good, end
 
 
 def test_complete_file_is_parsed() -> None:
@@ -104,7 +103,7 @@ def test_items_do_not_depend_on_fragmentation(
         end = data.draw(st.integers(at + 1, len(wire)))
         found += reader.feed(wire[at:end])
         at = end
-    assert [item.argv for item in found] == requests
+    assert [argv for item in found for argv in item.commands] == requests
     assert reader.offset == len(wire)
 
 
@@ -130,10 +129,14 @@ def test_offsets_are_exact_among_annotations_and_large_commands() -> None:
     values = [b"a", b"\n#TS:1\r\n", b"x" * 20_000, b"\r\n"]
     kinds = [b"#TS:7\r\n", encode_command([b"a"] * 3000), *[SET] * 9]
     kinds += [encode_command([b"SET", b"k", value]) for value in values]
-    parts = Random(1).choices(kinds, k=200)
-    items = AofReader().feed(b"".join(parts))
-    assert [item.end for item in items] == list(accumulate(map(len, parts)))
-    assert [item.argv for item in items] == [parse_item(part, 0)[0] for part in parts]
+    data = b"".join(Random(1).choices([*kinds, MULTI, EXEC.lower()], k=400))
+    items = AofReader().feed(data)
+    assert [item.start for item in items] + [len(data)] == [0] + [item.end for item in items]
+    assert any(len(item.commands) > 1 for item in items)
+    for item in items:
+        parts = list(map(encode_command, item.commands))
+        assert data[item.start : item.end] == (b"".join(parts) or b"#TS:7\r\n")
+        assert len(parts) == 1 or not {MULTI, EXEC.lower()}.intersection(parts)
 
 
 def test_an_empty_file_is_complete() -> None:

@@ -89,10 +89,10 @@ def movable(old: Path, new: Path, monkeypatch: pytest.MonkeyPatch) -> SimServer:
     new.mkdir()
     monkeypatch.chdir(old)
     server = SimServer(Directory())  # type: ignore[arg-type]
-    server.engine.config.subscribe(("dir",), lambda: monkeypatch.chdir(new))
+    config = server.engine.config
     # The callback that changes the directory must run first.
-    server.engine.config._subscribers.reverse()
-    server.engine.config.enable_protected_configs = "yes"
+    config._subscribers = {lambda: monkeypatch.chdir(new): {"dir"}, **config._subscribers}
+    config.enable_protected_configs = "yes"
     return server
 
 

@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import base64
 import json
+from collections import Counter
 from itertools import product
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import pytest
 
+from pyredis.data.codec import codes, listpack
+from pyredis.data.codec.encoding import encode_length
 from pyredis.persistence.rdb.format import RdbError
 from pyredis.persistence.rdb.writer import write
 from pyredis.tools.cli import main
-from pyredis.tools.files.rdb_view import loaded_names, read_keys
+from pyredis.tools.files.rdb_view import json_line, loaded_names, plain_text, read_keys, text_line
 from tests.support import new_client
 from tests.tools.samples import SMALL
 
@@ -65,6 +69,34 @@ def test_the_check_of_a_backup_accepts_nothing_that_the_listing_rejects(dump: Pa
             assert names == [key.name for _, key in read_keys(str(dump))]
             accepted += 1
     assert accepted > 100
+
+
+def listed(path: Path, *, packs: bool) -> list[tuple[str, str]] | str:
+    try:
+        keys = list(read_keys(str(path), packs=packs))
+    except RdbError as error:
+        return str(error)
+    return [(text_line(db, key, 0), json_line(db, key, plain_text)) for db, key in keys]
+
+
+def test_a_validated_listpack_gives_what_the_decoder_gives(tmp_path: Path) -> None:
+    """The last five entries are the names a and 1 with other encodings or back lengths."""
+    entries = [*map(listpack.encode_entry, (b"a", b"b", b"c", b"1.5", b"x" * 70, 1, 2, 5000))]
+    entries += [b"\x81a\x07", b"\xe0\x01a\x03", b"\x811\x02", b"\xc0\x01\x02", b"\x01\x05"]
+    kinds = [codes.SET_LISTPACK, codes.HASH_LISTPACK, codes.ZSET_LISTPACK, codes.LIST_OF_NODES]
+    rng, path, outcomes = Random(1), tmp_path / "dump.rdb", Counter()
+    for _ in range(600):
+        kind, block = rng.choice(kinds), listpack.pack(rng.choices(entries, k=rng.randint(0, 4)))
+        nodes = b"\1\2" if kind == codes.LIST_OF_NODES else b""
+        value = nodes + encode_length(len(block)) + block
+        path.write_bytes(b"REDIS0011%c\1k%b\xff" % (kind, value) + bytes(8))
+        expected = listed(path, packs=False)
+        assert listed(path, packs=True) == expected
+        outcomes[type(expected)] += 1
+        if isinstance(expected, str):
+            with pytest.raises(RdbError):
+                list(loaded_names(str(path)))
+    assert min(outcomes[str], outcomes[list]) > 100
 
 
 def view(capsys: pytest.CaptureFixture[str], *arguments: object) -> str:

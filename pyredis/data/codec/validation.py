@@ -8,8 +8,9 @@ raise IndexError or struct.error.
 
 The loops count down, because creating a ``range`` costs as much as two entries.
 
-Names (fields and members) are compared in their encoded form. So an integer that occurs twice in
-different encodings, which no server writes, is found only by the decoder; it keeps the first.
+Names (fields and members) are compared in their encoded form. So a name that occurs twice in
+different encodings, which no server writes, is found only by the decoder; it keeps the first. With
+``strict``, all listpacks in which that is possible are left to the decoder.
 """
 
 from __future__ import annotations
@@ -47,6 +48,11 @@ def _long_step(data: bytes, pos: int) -> int:
     return size + back_bytes(size)
 
 
+def _are_different_texts(names: set[bytes]) -> bool:
+    """Return whether the entries are short strings that differ in more than their back lengths."""
+    return len({name[:-1] for name in names if 0x80 <= name[0] < 0xC0}) == len(names)
+
+
 def count_items(data: bytes) -> int:
     """Validate the listpack of a list."""
     size, count = _header(data)
@@ -58,7 +64,7 @@ def count_items(data: bytes) -> int:
     return count if data[pos] == END and pos + 1 == size == len(data) else 0
 
 
-def count_members(data: bytes) -> int:
+def count_members(data: bytes, *, strict: bool = False) -> int:
     """Validate the listpack of a set."""
     size, count = _header(data)
     pos = HEADER_BYTES
@@ -69,10 +75,12 @@ def count_members(data: bytes) -> int:
         pos += _STEPS[data[pos]] or _long_step(data, pos)
         names.add(data[start:pos])
         left -= 1
+    if strict and not _are_different_texts(names):
+        return 0
     return count if data[pos] == END and pos + 1 == size == len(data) and len(names) == count else 0
 
 
-def count_fields(data: bytes) -> int:
+def count_fields(data: bytes, *, strict: bool = False) -> int:
     """Validate the listpack of a hash."""
     size, count = _header(data)
     pos = HEADER_BYTES
@@ -83,11 +91,13 @@ def count_fields(data: bytes) -> int:
         names.add(data[pos:end])
         pos = end + (_STEPS[data[end]] or _long_step(data, end))
         left -= 2
+    if strict and not _are_different_texts(names):
+        return 0
     pairs = len(names)
     return pairs if data[pos] == END and pos + 1 == size == len(data) and 2 * pairs == count else 0
 
 
-def count_scored(data: bytes) -> int:
+def count_scored(data: bytes, *, strict: bool = False) -> int:
     """Validate the listpack of a sorted set. Like Redis, this does not check the order."""
     size, count = _header(data)
     pos = HEADER_BYTES
@@ -101,5 +111,7 @@ def count_scored(data: bytes) -> int:
         if 0x80 <= head < 0xC0 and not _is_score(data, end + 1, pos - 1):  # a short string
             return 0
         left -= 2
+    if strict and not _are_different_texts(names):
+        return 0
     pairs = len(names)
     return pairs if data[pos] == END and pos + 1 == size == len(data) and 2 * pairs == count else 0

@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from pyredis.data.codec.codes import STREAM_1, STREAM_2
 from pyredis.data.structures.streams import Stream
 
 if TYPE_CHECKING:
     from pyredis.data.structures.stream_groups import Consumer
 
 FIELD: Final = b"stream-active-times"
-SINCE_VERSION: Final = 11
+RDB_TYPES: Final = frozenset((STREAM_1, STREAM_2))  # the forms of a stream that lack these times
 
 
 def encode(value: object) -> bytes:

@@ -443,13 +443,21 @@ class Listpack(Packed):
 
     __slots__ = ()
     rdb_version = codes.VERSION_LISTPACK
+    string_at: ClassVar[int] = 1  # the offset of the RDB string that holds the listpack
+    width: ClassVar[int] = 1  # the number of entries for one element
+
+    @staticmethod
+    def load(data: bytes, pos: int, limits: Limits, *, strict: bool = False) -> Loaded:
+        """See ``Packed.load``, and for ``strict`` see ``data/codec/validation.py``."""
+        raise NotImplementedError
 
     def unpack(self) -> Any:
         source = Source(self[1:], strict=False)
         return _DECODERS[self.rdb_type](source, cast(Limits, _NoLimits))
 
     def length(self) -> int:
-        return len(self.unpack())
+        listpack, _ = small_string_at(self, self.string_at)
+        return (listpack[4] | listpack[5] << 8) // self.width  # the count in its header
 
 
 class ListListpack(Listpack):
@@ -458,9 +466,10 @@ class ListListpack(Listpack):
     __slots__ = ()
     unpacked_class = List
     rdb_type = codes.LIST_OF_NODES
+    string_at = 1 + len(_ONE_NODE)
 
     @staticmethod
-    def load(data: bytes, pos: int, limits: Limits) -> Loaded:
+    def load(data: bytes, pos: int, limits: Limits, *, strict: bool = False) -> Loaded:
         if data[pos : pos + 2] != _ONE_NODE:
             return None
         listpack, end = small_string_at(data, pos + 2)
@@ -481,9 +490,10 @@ class SetListpack(Listpack):
     rdb_version = codes.VERSION_SET_LISTPACK
 
     @staticmethod
-    def load(data: bytes, pos: int, limits: Limits) -> Loaded:
+    def load(data: bytes, pos: int, limits: Limits, *, strict: bool = False) -> Loaded:
         listpack, end = small_string_at(data, pos)
-        if 0 < validation.count_members(listpack) <= limits.set_max_listpack_entries:
+        count = validation.count_members(listpack, strict=strict)
+        if 0 < count <= limits.set_max_listpack_entries:
             return SetListpack(NO_STAMP + data[pos:end]), end
         return None
 
@@ -494,11 +504,13 @@ class HashListpack(Listpack):
     __slots__ = ()
     unpacked_class = Hash
     rdb_type = codes.HASH_LISTPACK
+    width = 2
 
     @staticmethod
-    def load(data: bytes, pos: int, limits: Limits) -> Loaded:
+    def load(data: bytes, pos: int, limits: Limits, *, strict: bool = False) -> Loaded:
         listpack, end = small_string_at(data, pos)
-        if 0 < validation.count_fields(listpack) <= limits.hash_max_listpack_entries:
+        count = validation.count_fields(listpack, strict=strict)
+        if 0 < count <= limits.hash_max_listpack_entries:
             return HashListpack(NO_STAMP + data[pos:end]), end
         return None
 
@@ -509,11 +521,13 @@ class ZSetListpack(Listpack):
     __slots__ = ()
     unpacked_class = ZSet
     rdb_type = codes.ZSET_LISTPACK
+    width = 2
 
     @staticmethod
-    def load(data: bytes, pos: int, limits: Limits) -> Loaded:
+    def load(data: bytes, pos: int, limits: Limits, *, strict: bool = False) -> Loaded:
         listpack, end = small_string_at(data, pos)
-        if 0 < validation.count_scored(listpack) <= limits.zset_max_listpack_entries:
+        count = validation.count_scored(listpack, strict=strict)
+        if 0 < count <= limits.zset_max_listpack_entries:
             return ZSetListpack(NO_STAMP + data[pos:end]), end
         return None
 

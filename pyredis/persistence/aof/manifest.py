@@ -26,7 +26,6 @@ from __future__ import annotations
 import contextlib
 import io
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.protocol.quoting import quote, split_args
@@ -70,8 +69,7 @@ class AofFile(NamedTuple):
         return f"file {self.name} seq {self.seq} type {self.kind}\n"
 
 
-@dataclass(frozen=True)
-class Manifest:
+class Manifest(NamedTuple):
     """An immutable list of AOF files.
 
     ``base_seq`` and ``increment_seq`` are the highest sequence numbers used so far.
@@ -103,7 +101,7 @@ class Manifest:
         seq = self.base_seq + 1
         base = AofFile(f"{filename}.{seq}.base.{suffix}", seq, BASE)
         old = (self.base._replace(kind=HISTORY),) if self.base else ()
-        return replace(self, base=base, base_seq=seq, history=old + self.history)
+        return self._replace(base=base, base_seq=seq, history=old + self.history)
 
     def with_legacy_file(self, filename: str) -> Manifest:
         """Return a manifest whose only file is a single-file AOF from before Redis 7, as base."""
@@ -113,7 +111,7 @@ class Manifest:
         """Return a copy with a new incremental file appended, using the next sequence number."""
         seq = self.increment_seq + 1
         part = AofFile(f"{filename}.{seq}.incr.aof", seq, INCREMENT)
-        return replace(self, increments=(*self.increments, part), increment_seq=seq)
+        return self._replace(increments=(*self.increments, part), increment_seq=seq)
 
     def rewritten(self, keep: int) -> Manifest:
         """Return a copy in which all but the last ``keep`` incremental files are history files.
@@ -122,11 +120,11 @@ class Manifest:
         """
         cut = len(self.increments) - keep
         old = tuple(part._replace(kind=HISTORY) for part in reversed(self.increments[:cut]))
-        return replace(self, increments=self.increments[cut:], history=old + self.history)
+        return self._replace(increments=self.increments[cut:], history=old + self.history)
 
     def with_history(self, left: tuple[AofFile, ...]) -> Manifest:
         """Return a copy whose history files are exactly ``left``."""
-        return replace(self, history=left)
+        return self._replace(history=left)
 
     # The file
 

@@ -62,11 +62,14 @@ class Annotation(NamedTuple):
 
 
 class Item(NamedTuple):
-    """A command (``argv``) or an annotation, with its start and end offsets in the file."""
+    """Consecutive commands or an annotation, with the start and end offsets in the file.
+
+    A MULTI or EXEC is always the only command of its item.
+    """
 
     start: int
     end: int
-    argv: list[bytes]
+    commands: list[list[bytes]]
     annotation: Annotation | None = None
 
 
@@ -110,14 +113,19 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
     return argv, pos
 
 
-def _next_items(data: bytes, at: int) -> list[tuple[list[bytes], int]]:
-    """Return what ``parse_item`` does, for one item or more. The fast parser goes first."""
+def _next_items(data: bytes, at: int) -> list[tuple[list[list[bytes]], int]]:
+    """Return the commands and the end offset of one item or more. The fast parser goes first."""
     # It reads all that it is given, but accepts nothing after an annotation or a huge command.
     annotation = data.find(b"\n#", at, at + _WINDOW_BYTES)
     window = data[at : at + _WINDOW_BYTES if annotation < 0 else annotation + 1]
-    requests, _ = pipelines.parse(window)
-    found = [(argv, at := at + len(encode_command(argv))) for argv in requests]
-    return found or [parse_item(data, at)]
+    commands, rest = pipelines.parse(window)
+    if not commands:
+        argv, end = parse_item(data, at)
+        return [([argv] if argv else [], end)]
+    # Finding the offset of each command costs as much as parsing it, and only transactions need it.
+    if {b"multi", b"exec"}.isdisjoint([argv[0].lower() for argv in commands]):
+        return [(commands, at + len(window) - len(rest))]
+    return [([argv], at := at + len(encode_command(argv))) for argv in commands]
 
 
 class AofReader:
@@ -152,8 +160,8 @@ class AofReader:
         at = 0
         try:
             while at < len(data):
-                for argv, end in _next_items(data, at):
-                    items.append(self._item(data, at, end, argv))
+                for commands, end in _next_items(data, at):
+                    items.append(self._item(data, at, end, commands))
                     at = end
             self._wanted = 1
         except Truncated as cut:
@@ -167,24 +175,24 @@ class AofReader:
         self.offset += at
         return items
 
-    def _item(self, data: bytes, at: int, end: int, argv: list[bytes]) -> Item:
+    def _item(self, data: bytes, at: int, end: int, commands: list[list[bytes]]) -> Item:
         start = self.offset + at
-        if not argv:
+        if not commands:
             text = data[at:end].rstrip(b"\r\n")
             stamp = _TIMESTAMP.match(text)
             annotation = Annotation(text, int(stamp[1]) if stamp else None)
             if self.multi == _OUTSIDE:
                 self.good = self.offset + end
-            return Item(start, self.offset + end, argv, annotation)
-        if len(argv) == 1:
-            name = argv[0].lower()
+            return Item(start, self.offset + end, commands, annotation)
+        if len(commands[0]) == 1:
+            name = commands[0][0].lower()
             if name == b"multi" and self.multi == _OUTSIDE:
                 self.multi = start
             elif name == b"exec":
                 self.multi = _OUTSIDE
         if self.multi == _OUTSIDE:
             self.good = self.offset + end
-        return Item(start, self.offset + end, argv)
+        return Item(start, self.offset + end, commands)
 
     def finish(self) -> Literal["", "cut", "open"]:
         """Signal end of file. Return "" if it is complete, "cut" if truncated, "open" if in MULTI.

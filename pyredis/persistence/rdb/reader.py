@@ -14,6 +14,7 @@ them. Whatever the loop cannot validate, it passes to the type's decoder, the on
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import islice
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -71,9 +72,12 @@ _MEMBER_EXPIRY: Final = b"keydb-subexpire-when"
 _MEMCACHED: Final = 2  # Dragonfly key flag: four bytes of memcached flags follow
 _time_at: Final = Struct("<q").unpack_from
 _LOADERS: Final = {kind.rdb_type: kind.load for kind in KINDS}
-# The validation of a listpack is not complete in one respect: see ``data/codec/validation.py``.
+# A strict server saves no listpack as it came, since the back lengths in it are not validated.
 _STRICT_LOADERS: Final = {
     kind.rdb_type: kind.load for kind in KINDS if not issubclass(kind, Listpack)
+}
+_CHECKING_LOADERS: Final = _STRICT_LOADERS | {
+    kind.rdb_type: partial(kind.load, strict=True) for kind in KINDS if issubclass(kind, Listpack)
 }
 
 
@@ -105,14 +109,16 @@ class Reader:
         checks: bool = True,
         details: bool = False,
         strict: bool = False,
+        packs: bool = False,
         total_bytes: int = 0,
     ) -> None:
         """Create a parser. ``limits`` determines the encodings of loaded values.
 
         ``checks`` enables checksum verification. With ``details`` (for tools), every key is a
         ``Key`` event with all fields set, and values of unknown modules are skipped. ``strict``
-        rejects inconsistent values. If the file size ``total_bytes`` is given, a record that claims
-        to extend beyond it is rejected immediately.
+        rejects inconsistent values. With either, ``packs`` (for tools that need no elements) leaves
+        a value packed if a validation shows that the decoder would find no fault. If the file size
+        ``total_bytes`` is given, a record that claims to extend beyond it is rejected immediately.
         """
         self.version = 0
         self.done = False
@@ -124,6 +130,8 @@ class Reader:
         self._checks = checks
         self._details = details
         self._strict = strict
+        self._loaders = _CHECKING_LOADERS if packs else _STRICT_LOADERS if strict else _LOADERS
+        self._packs = packs
         self._dialect: Dialect = dialect_of(1)
         self._crc = 0
         self._pending: list[bytes] = []
@@ -255,7 +263,7 @@ class Reader:
         size = len(data)
         count = 0
         from_bytes = int.from_bytes
-        loaders = _STRICT_LOADERS if self._strict else _LOADERS
+        loaders = self._loaders
         value: Value | None
         try:
             while True:
@@ -418,13 +426,27 @@ class Reader:
         assert self._name is not None
         value: Value | None = None
         module_id = _skip_unknown_module(source) if code == MODULE else 0
-        if not module_id:
+        if code and self._packs:
+            value = self._validated(code, source)
+        if value is None and not module_id:
             value = self._dialect.decode(code, source, self._limits)
         self._latest = self._name, value
         expiry_ms, idle_s, frequency, _ = prefixes
         offset, size = self.offset + start, source.pos - start
         key = Key(self._name, value, expiry_ms, idle_s, frequency, offset, code, size, module_id)
         self._events.append(key)
+
+    def _validated(self, code: int, source: Source) -> Value | None:
+        """Read a value in packed form. Return None, and consume nothing, if it must be decoded."""
+        load = self._loaders.get(code)
+        try:
+            loaded = load and load(source.data, source.pos, self._limits)
+            if not loaded or source.data[loaded[1]] == AUX:  # which might change the value
+                return None
+        except LOAD_ERRORS:
+            return None
+        value, source.pos = loaded
+        return value
 
     def _add(self, name: bytes, value: Value | None, prefixes: _KeyPrefixes, offset: int) -> None:
         """Add a parsed key to the current ``KeyBatch``, or emit a ``Key`` event if it is empty."""

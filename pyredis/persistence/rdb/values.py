@@ -15,14 +15,16 @@ converted to a hash table, a duplicate is always an error.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from pyredis.data.codec import codes
 from pyredis.data.codec.encoding import Source, Unsupported, unknown
 from pyredis.data.datatypes.base import Decoder
 from pyredis.data.datatypes.registry import DECODERS
-from pyredis.data.keyspace.database import Value
 from pyredis.data.structures.limits import Limits
+
+if TYPE_CHECKING:
+    from pyredis.data.keyspace.database import Value
 
 _UNREADABLE: Final = {
     29: "a hash with a template",
@@ -46,7 +48,7 @@ _BLOCKS: Final = {
     codes.HASH_TTLS_LISTPACK: "Hash listpack",
 }  # the names used in Redis' "integrity check failed" messages
 
-Decode = Callable[[int, Source, Limits], Value | None]
+Decode = Callable[[int, Source, Limits], "Value | None"]
 """``decode(kind, source, limits)``: read a value of an RDB type; None for an empty collection.
 
 Raises the errors of a ``Decoder``, and Unsupported for an unsupported type number. A failure leaves

@@ -12,14 +12,13 @@ authentication and reply parsing. Neither reconnects, retries or follows cluster
 from __future__ import annotations
 
 import contextlib
-import functools
 import os
 import socket
-import ssl
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple, Self
 
+from pyredis.base.starting import load
 from pyredis.base.system.sockets import unix_socket
 from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.protocol.client.info import parse_info, parse_pairs
@@ -27,8 +26,6 @@ from pyredis.protocol.client.replies import Failure, Reply, ReplyReader
 from pyredis.protocol.resp import encode_command
 
 TIMEOUT_S: Final = 30.0
-CONNECTION_LOST: Final = (ConnectionError, ssl.SSLEOFError)
-"""The errors of a connection that the server has refused or closed, without or with TLS."""
 _CHUNK_BYTES: Final = 1 << 18
 _LINE_MAX_BYTES: Final = 1 << 16
 _EOF_MARK_BYTES: Final = 40
@@ -172,7 +169,7 @@ class Connection:
 
     def close(self) -> None:
         """Close the connection. With TLS, send ``close_notify`` without waiting for the peer's."""
-        if isinstance(self.socket, ssl.SSLSocket):
+        if hasattr(self.socket, "unwrap"):
             with contextlib.suppress(OSError, ValueError):
                 self.socket.settimeout(0)
                 self.socket.unwrap()
@@ -329,30 +326,7 @@ def _connect(target: Target, timeout_s: float | None) -> socket.socket:
             sock.close()
             raise
         return sock
-    context = tls_context(target) if target.tls else None
+    context = load("pyredis.protocol.client.tls").tls_context(target) if target.tls else None
     sock = socket.create_connection((target.host, target.port), timeout_s)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return sock if context is None else context.wrap_socket(sock, server_hostname=target.host)
-
-
-def tls_context(target: Target) -> ssl.SSLContext:
-    """Return the TLS settings for connecting to a target. Raises OSError."""
-    contents = []
-    for path in filter(None, (target.ca_file, target.cert_file, target.key_file)):
-        with open(path, "rb") as file:  # the errors of ssl do not name the file
-            contents.append(file.read())
-    return _new_tls_context(target._replace(host="", port=0, password=""), *contents)
-
-
-@functools.lru_cache(maxsize=8)
-def _new_tls_context(target: Target, *contents: bytes) -> ssl.SSLContext:
-    """Reading certificates costs more than connecting, so it is repeated only for new contents."""
-    context = ssl.create_default_context(cafile=target.ca_file or None)
-    # Python 3.13 sets this flag. It refuses the plain authorities that redis-cli accepts.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    if target.insecure:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
-    if target.cert_file:
-        context.load_cert_chain(target.cert_file, target.key_file or None)
-    return context

@@ -10,7 +10,6 @@ from pyredis.tools.cluster.create import create
 from pyredis.tools.cluster.members import add_node, forget, replicate
 from pyredis.tools.cluster.reshard import Request, repair_cluster, reshard
 from pyredis.tools.console import Arguments
-from pyredis.tools.doctor.command import check_cluster
 from pyredis.tools.login import add_login, add_server, address_of, target_at
 
 _DESCRIPTION: Final = """\
@@ -169,7 +168,12 @@ def _add_node(options: argparse.Namespace) -> int:
 
 def _check(options: argparse.Namespace) -> int:
     entry = target_at(options, options.server)
-    return repair_cluster(entry) if options.repair else check_cluster(entry)
+    if options.repair:
+        return repair_cluster(entry)
+    # The doctor imports much of the server, which no other subcommand needs.
+    from pyredis.tools.doctor.command import check_cluster
+
+    return check_cluster(entry)
 
 
 def _reshard(parser: argparse.ArgumentParser, options: argparse.Namespace) -> int:

@@ -74,7 +74,7 @@ class AofSurvey:
             items = self._reader.feed(chunk)
             for item in items:
                 if item.annotation is None:
-                    self._take_command(item)
+                    self._take_commands(item)
                 else:
                     self._take_annotation(item, item.annotation.time_s)
                 if self.stop_offset is not None:
@@ -129,22 +129,25 @@ class AofSurvey:
         if not self.is_in_transaction:
             self.valid_offset = item.end
 
-    def _take_command(self, item: Item) -> None:
-        argv = item.argv
-        self._line += 1 + 2 * len(argv)  # the count, and then each length and argument
-        name = argv[0].lower()
-        if name in (b"multi", b"exec"):
+    def _take_commands(self, item: Item) -> None:
+        commands = item.commands
+        # Each command has a line for its count, and then two for each length and argument.
+        self._line += len(commands) + 2 * sum(map(len, commands))
+        if (name := commands[0][0].lower()) in (b"multi", b"exec"):
             self.is_in_transaction = name == b"multi"
         if not self.is_in_transaction:
             self.valid_offset = item.end
             self.valid_line = self._line
-        entry = self._table.find(argv)
-        self.commands[entry.spec.name if entry else name.decode("latin-1")] += 1
-        if name == b"select" and len(argv) == 2 and argv[1].isdigit():
-            self._prefix = b"%d:" % int(argv[1])
-        elif entry is not None and len(self._names) < _NAMES_MAX:
-            if entry.key_position is FIRST and len(argv) > 1 and has_keys(entry.spec):
-                self._names.add(self._prefix + argv[1])
-            else:
-                keys = find_keys(entry.spec, argv)
-                self._names.update(self._prefix + argv[key.at] for key in keys)
+        names = []
+        for argv in commands:
+            entry = self._table.find(argv)
+            names.append(entry.spec.name if entry else argv[0].lower().decode("latin-1"))
+            if len(argv) == 2 and argv[0].lower() == b"select" and argv[1].isdigit():
+                self._prefix = b"%d:" % int(argv[1])
+            elif entry is not None and len(self._names) < _NAMES_MAX:
+                if entry.key_position is FIRST and len(argv) > 1 and has_keys(entry.spec):
+                    self._names.add(self._prefix + argv[1])
+                else:
+                    keys = find_keys(entry.spec, argv)
+                    self._names.update(self._prefix + argv[key.at] for key in keys)
+        self.commands.update(names)

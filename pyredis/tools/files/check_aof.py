@@ -203,7 +203,7 @@ def _check_preamble(
     source: Iterator[bytes], size: int, name: str, options: Options
 ) -> tuple[int, bytes]:
     """Check the RDB data that begins a file. Return its length, and the bytes read beyond it."""
-    reader = checking_reader()
+    reader = checking_reader(packs=True)
     keys = 0
     saved_s = 0
     try:

@@ -1,6 +1,6 @@
 """``pyredis rdb``: check an RDB file and list its keys, without a server.
 
-Every value is decoded, and the checksum is verified. The exit status is 0 if the file is valid.
+Every value is checked, and the checksum is verified. The exit status is 0 if the file is valid.
 It is 1 if the file is damaged: then the keys before the damage are listed, and the error gives the
 offset. The tool does not look for a key that occurs twice.
 
@@ -49,9 +49,9 @@ TYPES: Final = (*(t.name.decode() for t in CORE_TYPES), "array", *MODULE_PATHS, 
 # Checking
 
 
-def checking_reader() -> Reader:
-    """Return a reader that decodes every value, and rejects one that is inconsistent."""
-    return Reader(Config(), details=True, strict=True)
+def checking_reader(*, packs: bool) -> Reader:
+    """Return a reader that rejects an inconsistent value. ``packs`` is that of ``Reader``."""
+    return Reader(Config(), details=True, strict=True, packs=packs)
 
 
 def read_events(reader: Reader, parts: Iterable[bytes], size: int) -> Iterator[Event]:
@@ -78,7 +78,7 @@ def read_events(reader: Reader, parts: Iterable[bytes], size: int) -> Iterator[E
         progress.clear()
 
 
-def read_keys(path: str) -> Iterator[tuple[int, Key]]:
+def read_keys(path: str, *, packs: bool = False) -> Iterator[tuple[int, Key]]:
     """Yield (database number, key) for each key in an RDB file.
 
     Raises RdbError if the file is damaged, and ToolError if it cannot be read.
@@ -86,7 +86,7 @@ def read_keys(path: str) -> Iterator[tuple[int, Key]]:
     file, size = open_file(path)
     db = 0
     with file:
-        for event in read_events(checking_reader(), chunks(file), size):
+        for event in read_events(checking_reader(packs=packs), chunks(file), size):
             if isinstance(event, SelectDb):
                 db = event.number
             elif isinstance(event, Key):
@@ -101,7 +101,7 @@ def loaded_names(path: str) -> Iterator[bytes]:
     """
     file, size = open_file(path)
     with file:
-        for event in read_events(Reader(Config(), strict=True), chunks(file), size):
+        for event in read_events(Reader(Config(), strict=True, packs=True), chunks(file), size):
             if isinstance(event, KeyBatch):
                 yield from event.values
             elif isinstance(event, Key):
@@ -209,7 +209,7 @@ def main(arguments: list[str], program: str = "pyredis rdb") -> int:
     now_ms = time.time_ns() // 1_000_000
     count = 0
     try:
-        for db, key in read_keys(options.file):
+        for db, key in read_keys(options.file, packs=not options.json):
             count += 1
             if is_wanted(db, key):
                 line = json_line(db, key, text) if options.json else text_line(db, key, now_ms)

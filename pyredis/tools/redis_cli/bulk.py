@@ -16,6 +16,7 @@ from pyredis.protocol.resp import encode_command
 from pyredis.tools.console import CHUNK_BYTES, ToolError, cause, reason
 from pyredis.tools.redis_cli.session import Session
 
+_WINDOW_BYTES: Final = 1 << 15  # The lines of so much input stay in the processor's cache.
 _WITHOUT_ONE_REPLY: Final = frozenset(
     b"subscribe psubscribe ssubscribe monitor sync psync client.reply".split()
 )
@@ -26,7 +27,7 @@ def scan(client: Client, pattern: bytes, count: int, show: Callable[[Reply], byt
     cursor = b"0"
     while True:
         cursor, keys = client.call("SCAN", cursor, "MATCH", pattern, "COUNT", count)
-        sys.stdout.buffer.writelines(show(key) + b"\n" for key in keys)
+        sys.stdout.buffer.write(b"".join(show(key) + b"\n" for key in keys))
         if cursor == b"0":
             return
 
@@ -99,17 +100,20 @@ def _parse(reader: RequestReader, chunk: bytes) -> tuple[list[list[bytes]], byte
     """Return the commands that a chunk completes, their RESP, and what is wrong after them."""
     commands: list[list[bytes]] = []
     parts = []
-    # As in the server, the fast parser goes first. What it accepts can be sent as it is.
-    if (begun := reader.take_unparsed(len(chunk))) is not None:
-        data = begun + chunk
-        commands, chunk = pipelines.parse(data)
-        parts.append(data[: len(data) - len(chunk)])
-    reader.receive(chunk)
     problem = ""
     try:
-        for argv in iter(reader.next, None):
-            commands.append(argv)
-            parts.append(encode_command(argv))
+        for at in range(0, len(chunk), _WINDOW_BYTES):
+            window = chunk[at : at + _WINDOW_BYTES]
+            # As in the server, the fast parser goes first. What it accepts can be sent as it is.
+            if (begun := reader.take_unparsed(len(window))) is not None:
+                data = begun + window
+                accepted, window = pipelines.parse(data)
+                commands += accepted
+                parts.append(data[: len(data) - len(window)])
+            reader.receive(window)
+            for argv in iter(reader.next, None):
+                commands.append(argv)
+                parts.append(encode_command(argv))
     except ProtocolError as error:
         problem = str(error)
     return commands, b"".join(parts), problem

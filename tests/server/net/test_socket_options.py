@@ -6,7 +6,8 @@ import socket
 import ssl
 
 from pyredis.base.system.sockets import tune
-from pyredis.protocol.client.blocking import Target, _new_tls_context
+from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.tls import _new_tls_context
 from pyredis.server.net.listeners import listen_tcp
 
 

@@ -105,6 +105,24 @@ def test_output_to_a_full_disk_gets_one_line(words):
     assert done.stderr.count("\n") == 1
 
 
+@pytest.mark.parametrize(
+    "words", ["rdb --json {file}", "cli -p {port} --scan", "cli -p {port} --rdb -"]
+)
+def test_unbuffered_output_is_not_cut_silently(words, tmp_path):
+    """The last write is taken only in part, which is no error of the system."""
+    options = "--repl-diskless-sync-delay", "0"
+    with running(tmp_path, *options) as server, open(tmp_path / "out", "w") as out:
+        server.client()("MSET", "a" * 200, 1, "b" * 200, 2)
+        server.client()("SAVE")
+        words = words.format(file=tmp_path / "dump.rdb", port=server.port).split()
+        command = [sys.executable, "-u", "-B", *PYREDIS[1:], *words]
+        size = len(subprocess.run(command, capture_output=True, check=True, cwd=ROOT).stdout)
+        limit = ["prlimit", f"--fsize={size - 3}"]
+        done = subprocess.run([*limit, *command], stdout=out, stderr=subprocess.PIPE, cwd=ROOT)
+    assert done.returncode == 2
+    assert done.stderr.endswith(b": File too large\n")
+
+
 def test_a_tool_that_cannot_start_a_thread_gets_one_line():
     """No thread fits, because its stack would be larger than the address space."""
     limits = ["prlimit", f"--stack={1 << 34}", f"--as={1 << 33}"]
