@@ -128,7 +128,7 @@ class Config(Settings):
         self.sentinel_lines: list[SentinelLine] = []
         self.resolve_dir = resolve_dir
         self._warn = warn
-        self._subscribers: list[tuple[frozenset[str], Callback]] = []
+        self._subscribers: dict[Callback, frozenset[str]] = {}
 
     def subscribe(self, names: Iterable[str], callback: Callback) -> None:
         """Register `callback` to be called after CONFIG SET changes any of the named directives.
@@ -137,7 +137,7 @@ class Config(Settings):
         them by raising ConfigError, and is then called again with the old values restored. Raises
         KeyError for an unknown directive.
         """
-        self._subscribers.append((_without_aliases(*names), callback))
+        self._subscribers[callback] = _without_aliases(*self._subscribers.get(callback, ()), *names)
 
     def unsubscribe_all(self) -> None:
         """Forget all callbacks, when the server has stopped."""
@@ -267,7 +267,7 @@ class Config(Settings):
     def _apply(self, touched: dict[str, Directive], old: dict[str, Any]) -> None:
         called: list[Callback] = []
         for name, row in touched.items():
-            for names, callback in self._subscribers:
+            for callback, names in self._subscribers.items():
                 if row.name not in names or callback in called:
                     continue
                 called.append(callback)

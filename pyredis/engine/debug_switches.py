@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from pyredis.base.records import holder
 
 
-@dataclass(slots=True)
+@holder
 class DebugSwitches:
     """The DEBUG switches of one server, all off by default."""
 

@@ -8,9 +8,9 @@ one.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Literal, Protocol
 
+from pyredis.base.records import holder
 from pyredis.protocol.resp import Error
 
 Crash = Literal["segfault", "panic", "assert", "oom"]
@@ -18,7 +18,7 @@ Crash = Literal["segfault", "panic", "assert", "oom"]
 _NO_PROCESS = "ERR this server does not run in its own process"
 
 
-@dataclass(slots=True)
+@holder
 class MemoryUse:
     """The resident and the private (not shared) memory of the process, in bytes."""
 
@@ -26,7 +26,7 @@ class MemoryUse:
     private_bytes: int = 0
 
 
-@dataclass(slots=True)
+@holder
 class CpuUse:
     """CPU time in seconds: of the process, of its terminated children, and of its main thread."""
 

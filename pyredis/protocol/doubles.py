@@ -26,7 +26,6 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
 from functools import cache
 from math import copysign, floor, frexp, inf, isfinite, ldexp, log2, log10, nextafter, ulp
 from typing import Final
@@ -244,12 +243,14 @@ _CHUNK: Final = 4000  # decimal digits that int() and str() convert with their l
 _CHUNK_UNIT: Final[int] = 10**_CHUNK
 
 
-@dataclass(slots=True)
 class LongDouble:
     """An x87 extended number: mantissa * 2**exponent, with |mantissa| < 2**64."""
 
-    mantissa: int
-    exponent: int
+    __slots__ = ("exponent", "mantissa")  # A dataclass would slow the start of every tool.
+
+    def __init__(self, mantissa: int, exponent: int) -> None:
+        self.mantissa = mantissa
+        self.exponent = exponent
 
     @property
     def finite(self) -> bool:

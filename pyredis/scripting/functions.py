@@ -33,7 +33,7 @@ _VERSION_BYTES: Final = 2
 _INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Function(Script):
     """A function registered by a library."""
 

@@ -86,7 +86,7 @@ _FEED_KINDS: Final[dict[int, FeedKind | Literal["none"]]] = {
 _LEVELS: Final = ("debug", "verbose", "notice", "warning")
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class CachedScript(Script):
     """A script of EVAL or SCRIPT LOAD, with its source."""
 

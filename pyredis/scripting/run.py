@@ -33,7 +33,7 @@ def allows_oom(flags: frozenset[str] | None) -> bool:
     return flags is not None and not flags.isdisjoint(("allow-oom", "no-writes"))
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Script:
     """Code that a client can run: a script of EVAL, or a function of a library.
 

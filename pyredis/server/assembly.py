@@ -45,7 +45,7 @@ class StartError(Exception):
     """The node cannot start, for example because of a corrupt file. The message is for the log."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Ports:
     """The interfaces through which a node reaches the outside world, except for the network."""
 

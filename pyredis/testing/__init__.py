@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from pyredis.testing.fakes.redis_clients import FakeRedisConnection as FakeRedisConnection
     from pyredis.testing.fakes.redis_clients import FakeStrictRedis as FakeStrictRedis
     from pyredis.testing.fakes.server import FakeServer as FakeServer
-    from pyredis.testing.fakes.server import TcpFakeServer as TcpFakeServer
+    from pyredis.testing.fakes.tcp_server import TcpFakeServer as TcpFakeServer
     from pyredis.testing.fakes.valkey_clients import FakeAsyncValkey as FakeAsyncValkey
     from pyredis.testing.fakes.valkey_clients import FakeStrictValkey as FakeStrictValkey
     from pyredis.testing.fakes.valkey_clients import FakeValkey as FakeValkey
@@ -70,7 +70,8 @@ _NAMES_BY_MODULE = {
     "groups.cluster": "Cluster SlotMove",
     "containers.container": "RedisContainer AsyncRedisContainer",
     "errors": "MissedFault UsageError",
-    "fakes.server": "FakeServer TcpFakeServer",
+    "fakes.server": "FakeServer",
+    "fakes.tcp_server": "TcpFakeServer",
     "faults": "Fault Faults Trigger",
     "groups.group": "GroupNode",
     "recorder": "Call Command",

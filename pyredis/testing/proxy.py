@@ -15,7 +15,6 @@ the output back, and ``ActionRun`` owns the threads.
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.node.node import DataNode
@@ -49,16 +48,14 @@ class _Ready:
     """The next piece of the backlog can be served at once."""
 
 
-@dataclass(frozen=True)
-class _BeforeCommand:
+class _BeforeCommand(NamedTuple):
     """A command waits for the actions that come before it."""
 
     call: Call
     data: bytes
 
 
-@dataclass(frozen=True)
-class _Blocked:
+class _Blocked(NamedTuple):
     """The engine has a blocking command, such as BLPOP, and has not replied yet."""
 
     call: Call

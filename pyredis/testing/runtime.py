@@ -13,7 +13,8 @@ is the server's own and cannot be patched, so timeouts still end.
 
 A new server is cheap: constants are built once a process, and command entries and the Lua state at
 first use. ``reset()`` builds a new engine, so no state can be forgotten. ``dismantle`` breaks the
-reference cycles of an ended server, which is thus freed at once.
+reference cycles of an ended server, which is thus freed at once. Together with a client, it has
+slightly fewer objects than the 700 at which Python 3.11 would collect garbage in every test.
 
 A finalizer may use the server: the garbage collector does not start while the lock is held, and
 closing a connection only queues the close. At exit, garbage is collected while the ports' threads
@@ -35,7 +36,7 @@ from gc import collect, get_threshold, set_threshold
 from os import urandom
 from threading import Condition
 from time import sleep
-from typing import TYPE_CHECKING, Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.testing import current
 from pyredis.testing.clock import MovableClock, Time, real_ns
@@ -52,6 +53,24 @@ IDLE_MAX_MS: Final = 100
 """The longest sleep between two polls. A patched wall clock is noticed within this time."""
 
 _NEVER: Final = 2**31 - 1  # a threshold that the garbage collector does not reach
+_holders: Final[list[None]] = []  # of all locks; a list changes atomically
+_threshold: Final = [0]  # to restore when the last holder leaves
+
+
+def stop_collector() -> None:
+    """Keep the collector from starting until the matching ``allow_collector``."""
+    _holders.append(None)
+    if (threshold := get_threshold()[0]) != _NEVER:
+        _threshold[0] = threshold
+        set_threshold(_NEVER)
+
+
+def allow_collector() -> None:
+    """Undo ``stop_collector``."""
+    is_stopped = get_threshold()[0] == _NEVER  # otherwise the test has set its own
+    _holders.pop()
+    if is_stopped and not _holders:
+        set_threshold(_threshold[0])
 
 
 class Lock:
@@ -62,39 +81,20 @@ class Lock:
     calling ``gc.disable``, which tests use themselves.
     """
 
-    _holders: ClassVar[list[None]] = []  # of all locks; a list changes atomically
-    _threshold: ClassVar[list[int]] = [0]  # to restore; assigning to a class would be slow
-
     def __init__(self) -> None:
         self.bare = RLock()  # It does not stop the collector, so only ``_Condition`` may use it.
 
     def __enter__(self) -> None:
-        self.stop_collector()
+        stop_collector()
         try:
             self.bare.acquire()
         except BaseException:
-            self.allow_collector()
+            allow_collector()
             raise
 
     def __exit__(self, *exception: object) -> None:
         self.bare.release()
-        self.allow_collector()
-
-    @staticmethod
-    def stop_collector() -> None:
-        """Keep the collector from starting until the matching ``allow_collector``."""
-        Lock._holders.append(None)
-        if (threshold := get_threshold()[0]) != _NEVER:
-            Lock._threshold[0] = threshold
-            set_threshold(_NEVER)
-
-    @staticmethod
-    def allow_collector() -> None:
-        """Undo ``stop_collector``."""
-        is_stopped = get_threshold()[0] == _NEVER  # otherwise the test has set its own
-        Lock._holders.pop()
-        if is_stopped and not Lock._holders:
-            set_threshold(Lock._threshold[0])
+        allow_collector()
 
 
 class _Condition(Condition):
@@ -111,11 +111,11 @@ class _Condition(Condition):
 
     def _release_save(self) -> object:
         state = self._bare._release_save()
-        Lock.allow_collector()
+        allow_collector()
         return state
 
     def _acquire_restore(self, state: object) -> None:
-        Lock.stop_collector()
+        stop_collector()
         self._bare._acquire_restore(state)
 
 
@@ -185,7 +185,9 @@ class Runtime:
         try:
             self._running = get_ident()
             while ready:
-                ready.popleft().run_batch()
+                node = ready.popleft()
+                if not ready or ready[0] is not node:  # one batch serves both entries
+                    node.run_batch()
         finally:
             self._running = 0
             if self._sleepers:
@@ -332,8 +334,8 @@ def _after_fork(*, in_child: bool) -> None:
         if in_child:
             runtime._forget_threads()
         runtime.lock.__exit__()
-    while in_child and Lock._holders:  # these threads were waiting for a lock
-        Lock.allow_collector()
+    while in_child and _holders:  # these threads were waiting for a lock
+        allow_collector()
 
 
 if hasattr(os, "register_at_fork"):
@@ -353,7 +355,7 @@ def _before_exit() -> None:
     """Finalize the garbage while the ports are still served, and arrange for them to close."""
     if all(runtime.listener is None for runtime in list(RUNTIMES)):
         return
-    Lock.stop_collector()
+    stop_collector()
     while not _try_to_collect():
         sleep(0.001)
     # Other exit handlers may still need the ports. After them, Python begins with a collection.

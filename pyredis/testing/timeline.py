@@ -6,16 +6,16 @@ The plugin imports this module in every run of pytest, so it imports nothing of 
 from __future__ import annotations
 
 import itertools
-import re
 from collections import deque
 from collections.abc import Iterable, Iterator
+from re import Match, sub
 from typing import Final, NamedTuple
 
 _LINES_KEPT: Final = 1000
 _LINES_SHOWN: Final = 80
 _FAULTS_KEPT: Final = 40
 # Sentinel's events name a replica as "HOST:PORT HOST PORT", and a peer as "ID HOST PORT".
-_ID_OR_ADDRESS: Final = re.compile(
+_ID_OR_ADDRESS: Final = (
     r"(?:(?:[\d.]+:\d+|[0-9a-f]{40}) )?127\.0\.0\.1 (?P<spaced_port>\d+)"
     r"|127\.0\.0\.1:(?P<port>\d+)"
     r"|(?P<id>\b[0-9a-f]{40}\b)"
@@ -32,12 +32,12 @@ class Origin:
     def named(self, text: str) -> str:
         """Replace the addresses and the IDs of nodes in a text by their names."""
 
-        def name_of(match: re.Match[str]) -> str:
+        def name_of(match: Match[str]) -> str:
             if match["id"]:
                 return self.names_by_id.get(match["id"], match[0])
             return self.names_by_port.get(int(match["port"] or match["spaced_port"]), match[0])
 
-        return _ID_OR_ADDRESS.sub(name_of, text)
+        return sub(_ID_OR_ADDRESS, name_of, text)
 
 
 class Entry(NamedTuple):

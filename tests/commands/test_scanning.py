@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import astuple
+
 import pytest
 
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
@@ -55,9 +57,8 @@ def test_the_last_option_of_a_kind_counts() -> None:
     assert options.count == 7
     assert options.pick([b"ab", b"bc", b"b"]) == [b"bc"]
     assert options.type is None
-    assert parse_scan([], allow_type=True) == parse_scan(
-        [b"MATCH", b"*", b"COUNT", b"10"], allow_type=True
-    )
+    for words in [], [b"MATCH", b"*", b"COUNT", b"10"]:
+        assert astuple(parse_scan(words, allow_type=True)) == (10, None, None, True)
     assert parse_scan([b"type", b"ZSet"], allow_type=True).type == b"zset"
 
 

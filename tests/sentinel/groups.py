@@ -16,7 +16,8 @@ from typing import Any, Final
 
 from pyredis import local
 from pyredis.local import GROUP_NAME, HOST, NodeSpec, Program, wait_until
-from pyredis.protocol.client.blocking import CONNECTION_LOST, Target
+from pyredis.protocol.client.blocking import Target
+from pyredis.protocol.client.tls import CONNECTION_LOST
 from tests.support import WireClient
 
 OURS: Final = "ours"

@@ -42,6 +42,7 @@ NAMES_THE_INTERPRETER = {
 SHELL = {
     "pyredis/__main__.py",
     "pyredis/protocol/client/blocking.py",
+    "pyredis/protocol/client/tls.py",
     "pyredis/config/file.py",
     "pyredis/lab/web/server.py",
     "pyredis/course/web/worker.py",
@@ -63,7 +64,7 @@ SHELL_FOLDERS = tuple(
         local testing caching tools""".split()
 )
 FORBIDDEN_IMPORTS = {"socket", "asyncio", "select", "selectors", "subprocess", "threading", "ssl"}
-SHELL_IMPORTS = {"pyredis.protocol.client.blocking", "pyredis.local"}
+SHELL_IMPORTS = {"pyredis.protocol.client.blocking", "pyredis.protocol.client.tls", "pyredis.local"}
 FORBIDDEN_CALLS = re.compile(
     r"\b(time\.(time|monotonic|perf_counter)(_ns)?|datetime\.now|os\.urandom"
     r"|random\.(random|randint|choice|randrange|shuffle|sample))\("

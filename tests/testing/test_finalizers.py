@@ -14,7 +14,7 @@ import redis
 from redis.retry import Retry
 
 from pyredis.base.starting import importing
-from pyredis.testing import FakeRedis, Server
+from pyredis.testing import FakeRedis, Server, runtime
 
 AT_EXIT = """
 import atexit, gc
@@ -93,15 +93,15 @@ def test_no_collection_starts_under_the_lock(
         was_held.add(lock.bare._is_owned())
 
     with lock:
-        usual_threshold = lock._threshold[0]
-        lock._threshold[0] = 1  # once the lock is free, nearly every allocation starts a collection
+        usual_threshold = runtime._threshold[0]
+        runtime._threshold[0] = 1  # without the lock, nearly every allocation starts a collection
     gc.callbacks.append(on_collection)
     try:
         action(pyredis_server)
     finally:
         gc.callbacks.remove(on_collection)
         with lock:
-            lock._threshold[0] = usual_threshold
+            runtime._threshold[0] = usual_threshold
     assert True not in was_held
 
 

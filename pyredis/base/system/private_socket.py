@@ -6,7 +6,6 @@ secret, which a client sends first. Either way, only those who may read the dire
 
 from __future__ import annotations
 
-import hmac
 import os
 import socket
 import socketserver
@@ -19,6 +18,7 @@ _SECRET_BYTES: Final = 32
 _SECRET_S: Final = 10.0
 
 if sys.platform == "win32":
+    import hmac
 
     class PrivateServer(socketserver.ThreadingTCPServer):
         """A server with a thread for each connection."""

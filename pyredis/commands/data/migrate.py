@@ -14,9 +14,9 @@ for ten seconds.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
+from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.engine.context import Context
 from pyredis.persistence.rdb import payload as payloads
@@ -102,7 +102,7 @@ def migrate(
     return OK
 
 
-@dataclass(slots=True)
+@holder
 class _Options:
     """The parsed options of MIGRATE."""
 

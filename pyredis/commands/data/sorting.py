@@ -19,9 +19,10 @@ regardless of LIMIT.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.data.keyspace.database import WRONGTYPE, Value
 from pyredis.data.keyspace.field_expiry import visible
@@ -64,7 +65,7 @@ _STORE_KEY = (
 _NO_DOUBLE: Final = "ERR One or more scores can't be converted into double"
 
 
-@dataclass(slots=True)
+@holder
 class Options:
     """The parsed options of SORT."""
 

@@ -24,9 +24,9 @@ propagated too, because it raises the delivery counts, with which programs limit
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any, Final
 
+from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.data.stream_args import (
     block_deadline_ms,
@@ -143,7 +143,7 @@ def xreadgroup(ctx: Context, *args: bytes) -> Reply | Block:
     return request.wait((), again_ms)
 
 
-@dataclass(slots=True)
+@holder
 class _Reading:
     """The part of an XREADGROUP call that reads one stream."""
 
@@ -367,7 +367,7 @@ def _reply(ctx: Context, found: _Found) -> Reply:
     if not ctx.resp3:
         return found
     by_key = dict(found)
-    if len(by_key) == len(found):
+    if len(by_key) == len(found) or ctx.session.in_script:  # A Lua table has each key once.
         return by_key
     wire = Wire((b"%%%d\r\n" % len(found),))  # a stream was named twice, and is shown twice
     for key, entries in found:

@@ -14,10 +14,11 @@ combine LIMIT with an exact threshold, because Redis leaves the LIMIT in when it
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Final
 
+from pyredis.base.records import holder
 from pyredis.commands.args import NO_SUCH_KEY, integer, syntax_error
 from pyredis.commands.data.stream_args import (
     ACKNOWLEDGED,
@@ -169,7 +170,7 @@ def _add(
     return reply
 
 
-@dataclass(slots=True)
+@holder
 class _GivenId:
     """An ID argument of XADD other than ``*``. Only ``ms-*`` lacks a sequence number."""
 

@@ -21,13 +21,13 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from functools import reduce
 from itertools import islice
 from math import isfinite, isnan
 from operator import add as plus
 from typing import Final, NamedTuple, cast
 
+from pyredis.base.records import holder
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in, syntax_error
 from pyredis.commands.data.zsets import store
 from pyredis.data.keyspace.database import WRONGTYPE
@@ -68,7 +68,7 @@ _DIFF_COST: Final = (
 # Algebra
 
 
-@dataclass(slots=True)
+@holder
 class Source:
     """An input set with its weight."""
 

@@ -39,9 +39,9 @@ Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from pyredis.base.records import holder
 from pyredis.data.keyspace import field_expiry
 from pyredis.data.keyspace.indexes import expiring_keys
 from pyredis.data.keyspace.keyspace import NO_LIMIT
@@ -68,7 +68,7 @@ _STALE_WEIGHT: Final = 0.05
 _TTL_WEIGHT: Final = 0.02
 
 
-@dataclass(slots=True)
+@holder
 class _Cycle:
     """The limits of one cycle, and its counts so far."""
 

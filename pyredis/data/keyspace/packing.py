@@ -53,6 +53,7 @@ SMALL_KEYS_MAX: Final = 1 << 15
 """The most keys of a database that has an allowance."""
 USES_HOT: Final = 3
 
+_NO_KEYS: Final[dict[bytes, bytes]] = {}  # shared: most databases of a server are never used
 _PERIODS: Final = 64  # a stamp is period * 4 + uses, and the periods repeat
 _STAMPS: Final = tuple(bytes((number,)) for number in range(256))
 _NEW_SPARED: Final = 16  # new values that are spared after an unpacking within the allowance
@@ -81,7 +82,7 @@ class Packer:
         self._queue: dict[bytes, bytes] = {}
         self._hot: dict[bytes, bytes] = {}
         self._spared: dict[bytes, bytes] = {}
-        self._cooling: dict[bytes, bytes] = {}  # no longer hot or spared
+        self._cooling = _NO_KEYS  # no longer hot or spared
         self._period = 0
         self._allowance = ALLOWANCE_BYTES  # what is left of it
         self._new_spared = 0
@@ -158,6 +159,7 @@ class Packer:
 
     def cool_down(self) -> None:
         """Let the hot and the spared values be packed. Those in use will become hot again."""
+        self._cooling = self._cooling or {}  # never ``_NO_KEYS``
         self._cooling |= self._hot
         self._cooling |= self._spared
         self._hot = {}

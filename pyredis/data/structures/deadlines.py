@@ -13,8 +13,9 @@ of blocked clients.
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush
-from typing import Final, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
+_NO_ENTRIES: Final[list[Any]] = []  # shared: most databases of a server are never used
 _ENTRY_BYTES: Final = 100  # about the size of a heap entry with a short name
 
 Name = TypeVar("Name", bytes, int)
@@ -28,7 +29,7 @@ class Deadlines(Generic[Name]):
     def __init__(self) -> None:
         """Create an empty collection."""
         self.when: dict[Name, int] = {}
-        self._heap: list[tuple[int, Name]] = []
+        self._heap: list[tuple[int, Name]] = _NO_ENTRIES
         self._stale_bytes = 0  # of the entries that have become stale since the last rebuild
 
     def __len__(self) -> int:
@@ -48,6 +49,8 @@ class Deadlines(Generic[Name]):
         if old_ms == when_ms:
             return
         self.when[name] = when_ms
+        if not self._heap:
+            self._heap = []  # never ``_NO_ENTRIES``
         heappush(self._heap, (when_ms, name))
         if old_ms is not None:
             self._count_stale(name)

@@ -35,12 +35,11 @@ from __future__ import annotations
 from binascii import crc32
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 from itertools import compress, islice
 from math import inf, isnan, nextafter
 from operator import eq, itemgetter
 from random import Random
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.base.starting import load
 from pyredis.data.structures.index import KeyIndex
@@ -62,8 +61,7 @@ _EXCLUSIVE: Final = ord("(")
 LIST_MAX: Final = 1024  # about the length of one of the lists in a SortedList
 
 
-@dataclass(slots=True)
-class LexBound:
+class LexBound(NamedTuple):
     """One end of a lexicographic range: a member, or `-` / `+` if `edge` is -1 / +1."""
 
     member: bytes

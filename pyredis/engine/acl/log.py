@@ -10,9 +10,10 @@ Source: redis.io, "ACL LOG". Adding an entry is O(1).
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Literal
+
+from pyredis.base.records import holder
 
 DenialReason = Literal["command", "key", "channel", "database", "auth", "tls-cert"]
 DenialContext = Literal["toplevel", "multi", "lua"]
@@ -21,7 +22,7 @@ _GROUPING_WINDOW: Final = 10
 _GROUPED_MS: Final = 60_000
 
 
-@dataclass(slots=True)
+@holder
 class AclLogEntry:
     """One entry of ACL LOG: a denied command or a failed authentication."""
 

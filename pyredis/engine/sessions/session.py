@@ -10,10 +10,10 @@ none.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pyredis.base.interfaces.machine import Address, ShellConnection
+from pyredis.base.records import holder
 from pyredis.base.sizes import instance_size
 from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
 from pyredis.protocol.requests import RequestReader
@@ -29,7 +29,7 @@ _QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wai
 _REPLY_BUFFER_BYTES: Final = 16 * 1024  # the buffer that Redis reserves for a client's replies
 
 
-@dataclass(slots=True)
+@holder
 class Block:
     """The value that a command handler returns to block its client.
 
@@ -64,7 +64,7 @@ class Block:
         return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
 
 
-@dataclass(slots=True)
+@holder
 class Blocked:
     """The state of a blocked session: its command, what it waits for, and since when."""
 

@@ -41,9 +41,10 @@ log k) to broadcast k keys, encoded once per protocol version.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import TYPE_CHECKING, Final, Literal
 
+from pyredis.base.records import holder
 from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.prefixes import Prefixes
 from pyredis.data.structures.weight import weight
@@ -67,7 +68,7 @@ Mode = Literal["all", "optin", "optout", "bcast"]
 """The tracking mode, which determines the keys that a client is notified about."""
 
 
-@dataclass(slots=True)
+@holder
 class Tracker:
     """One client's tracking options. ``redirect`` is the ID of the client to notify, or 0."""
 
@@ -88,7 +89,7 @@ class Tracker:
         return self.mode == "all"
 
 
-@dataclass(slots=True)
+@holder
 class Prefix:
     """The clients registered for a BCAST prefix, and the keys modified since the last broadcast.
 

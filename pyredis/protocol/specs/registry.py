@@ -59,6 +59,7 @@ class KeySpec:
     notes: str = ""
 
 
+@cache  # most commands share a few of them
 def first(flags: str, at: int = 1) -> tuple[KeySpec, ...]:
     """Return the key spec of a single key at index ``at``, by default the first argument."""
     return (KeySpec(tuple(flags.split()), AtIndex(at), KeyRange(last=0)),)
@@ -125,6 +126,7 @@ _IMPLIED = {
 }
 
 
+@cache
 def _categories(flags: frozenset[str], given: str) -> frozenset[str]:
     names = set(given.split())
     for flag in flags:
@@ -276,7 +278,7 @@ class Entry:
         self.duration_ns = self.rejected = self.failed = 0
         self.slow = _NO_SLOW_CALLS
         self.subcommands = subcommands  # by upper-case word; empty unless this is a container
-        self.created_children: dict[bytes, Entry] = {}
+        self.created_children: dict[bytes, Entry] = {} if subcommands else _NO_CHILDREN
 
     def child(self, word: bytes) -> Entry | None:
         """Return the entry of the subcommand with this upper-case name, or None."""
@@ -332,6 +334,7 @@ _NO_CALLS: Final = [0] * LATENCY_BUCKETS
 _SELF_AFFECTING: Final = ("CLIENT REPLY", "CONFIG SET", "HOTKEYS START")
 """The subcommands that can change how their own call is answered or observed."""
 _NO_SUBCOMMANDS: Final[Mapping[bytes, Spec]] = {}
+_NO_CHILDREN: Final[dict[bytes, Entry]] = {}  # shared, and never changed
 _SPELLINGS_MAX: Final = 2048  # a name of n letters has 2**n of them
 
 

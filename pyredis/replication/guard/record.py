@@ -7,10 +7,10 @@ the file does, so a slow disk cannot delay a failover.
 
 from __future__ import annotations
 
-import json
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from pyredis.base.starting import load
 from pyredis.persistence.store import StoreError, store
 from pyredis.replication.history import NO_OFFSET
 
@@ -50,7 +50,7 @@ def _parse(text: bytes) -> Record:
     """Return the last whole version. Raises ValueError, TypeError or RecursionError."""
     # A power cut or a full disk can tear a line, which then has no end.
     lines = [line for line in text.splitlines() if line.endswith(b"}")] or [text]
-    record = Record(**json.loads(lines[-1]))
+    record = Record(**load("json").loads(lines[-1]))
     if list(map(type, record)) != list(map(type, Record())):
         raise TypeError("a field has the wrong type")
     return record
@@ -92,8 +92,8 @@ class RecordFile:
         disk, name = self._saver.disk, self._name
         if disk is None:
             return
-        line = json.dumps(record._asdict()).encode()
         try:
+            line = load("json").dumps(record._asdict()).encode()  # The import opens files, too.
             if record == Record():
                 if disk.exists(name):
                     disk.remove(name)

@@ -7,8 +7,8 @@ import errno
 import os
 import socket
 from collections.abc import Callable
-from dataclasses import dataclass
 
+from pyredis.base.records import holder
 from pyredis.base.system import sockets
 
 _NO_PROTOCOL = (
@@ -31,7 +31,7 @@ class ListenError(Exception):
         self.port = port
 
 
-@dataclass(slots=True)
+@holder
 class Listener:
     """A socket that clients connect to."""
 

@@ -323,7 +323,7 @@ def _set_defaults(options: dict[str, Any], parameters: Collection[str]) -> None:
     if "maint_notifications_config" in parameters:
         # A FakeServer never announces maintenance, and subscribing to it is a third of the cost of
         # a connection.
-        options.setdefault("maint_notifications_config", _no_maintenance_notifications())
+        options.setdefault("maint_notifications_config", _maintenance_config()(enabled=False))
 
 
 def _initialize(
@@ -345,8 +345,9 @@ def _initialize(
     pool.connection_kwargs.update(connection_options)
 
 
-def _no_maintenance_notifications() -> Any:
-    return import_module("redis.maint_notifications").MaintNotificationsConfig(enabled=False)
+@functools.cache
+def _maintenance_config() -> Any:
+    return import_module("redis.maint_notifications").MaintNotificationsConfig
 
 
 @functools.cache

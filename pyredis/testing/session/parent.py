@@ -23,7 +23,7 @@ from pyredis.testing.errors import MissedFault, UsageError
 from pyredis.testing.faults import CheckedFault, Effect, Fault, Faults, Kind, Trigger
 from pyredis.testing.originals import Thread, uses_gevent
 from pyredis.testing.recorder import Command
-from pyredis.testing.runtime import Lock
+from pyredis.testing.runtime import allow_collector, stop_collector
 from pyredis.testing.session.resets import Reset, ResetHistory
 from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Undone, Wire, unpack
 
@@ -337,7 +337,7 @@ class _RemoteFault(CheckedFault):
         """Let the child call a function of the test, in a thread that ends with the fault."""
         wire = self._faults._server._open_callback(self.number, role)
         if role == "where":
-            Lock.stop_collector()  # until the new thread waits for its first call
+            stop_collector()  # until the new thread waits for its first call
         Thread(partial(self._answer_all, wire, function, blocks_server=role == "where"))
 
     def _answer_all(
@@ -348,15 +348,15 @@ class _RemoteFault(CheckedFault):
         with contextlib.suppress(OSError):
             while True:
                 if blocks_server:
-                    Lock.allow_collector()
+                    allow_collector()
                 try:
                     wire.sock.recv(1, MSG_PEEK)
                 finally:
                     if blocks_server:
-                        Lock.stop_collector()
+                        stop_collector()
                 wire.send(self._answer(function, wire.receive()))
         if blocks_server:
-            Lock.allow_collector()
+            allow_collector()
 
     def _answer(self, function: Callable[..., object], calls: list[dict[str, Any]]) -> bool:
         try:
