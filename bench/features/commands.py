@@ -86,7 +86,7 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
         ["BITCOUNT a", "BITOP XOR c a b", "BITPOS zeros 1", "SETBIT a HALF 1", "GET a"],
     ),
     ("3 counters of {}", _counters, (100, 20_000), ["PFCOUNT a b c", "PFMERGE d a b c"]),
-    ("{} keys", _keys, _ELEMENTS, ["KEYS m0*", "SCAN 0 COUNT 100"]),
+    ("{} keys", _keys, _ELEMENTS, ["KEYS m0*"]),
 ]
 
 
@@ -104,6 +104,20 @@ for _input, _setup, _sizes, _commands in _REPEATABLE:
             if word.isupper() and word not in ("GROUP", "HALF")
         )
         row(f"{_name}, {_input}", *_sizes)(partial(_repeat, _setup, _command))
+
+
+@row("SCAN of {} keys, 100 at a time", *_ELEMENTS)
+def scan(run: Run, size: int) -> Cost:
+    """A single page would not do: while pyredis builds its index, a page is slow and empty."""
+
+    def whole(server: Server) -> float:
+        started_s, cursor = server.cpu_s(), b""
+        while cursor != b"0":
+            cursor, _ = server.call("SCAN", cursor or 0, "COUNT", 100)
+        return server.cpu_s() - started_s
+
+    with run.servers(_keys(run, size)) as servers:
+        return run.best(*(partial(whole, server) for server in servers))
 
 
 @row("RESTORE, a list of {}", *_ELEMENTS)
