@@ -7,8 +7,8 @@ effect. The slots of a dict are not visible from Python.)
 
 The keys are kept in *buckets*, by the first bits of their hash values. Writes do little: a new key
 is appended to its bucket, and a deleted key stays there until a page visits the bucket. After many
-writes, the buckets are outdated or of the wrong size. Their owner then drops them, and the next
-scan, if there is one, builds new ones.
+writes, the buckets are outdated or of the wrong size. Each further write then releases a few, since
+freeing them all at once would stall the server. The next scan, if there is one, builds new ones.
 
 Hashing a million keys at once would stall the server. So each call hashes only some, and returns an
 empty page until all are done. The cursor counts these pages above its hash value, which also keeps
@@ -31,6 +31,7 @@ _BUCKET_KEYS: Final = 16  # A new bucket has between half as many keys and this 
 _BUCKETS_PER_COUNT: Final = 10  # A page visits no more empty buckets than this, as in Redis.
 _SLACK: Final = 64  # writes that even the smallest collection may have
 _BYTES_PER_WRITE: Final = 256  # A deleted key stays in memory, so a long one counts as more writes.
+_RELEASED_BUCKETS: Final = 2  # by each write, once they are outdated
 _HASH_BITS: Final = 32
 _BUCKET_BYTES: Final = 240  # a list with its spare room
 
@@ -48,24 +49,39 @@ class ScanOrder:
         self._buckets: list[list[bytes]] = [[] for _ in range(1 << bits)]
         self._unhashed = list(keys)
         self._has_deleted = False
-        self._writes_left = len(keys) + _SLACK  # until the owner should drop this object
+        self._writes_left = len(keys) + _SLACK  # until the buckets are outdated
 
     @property
     def memory_bytes(self) -> int:
         """An estimate of the memory in use, without the keys."""
         return len(self._buckets) * _BUCKET_BYTES
 
+    @property
+    def is_outdated(self) -> bool:
+        """Whether a scan needs a new object."""
+        return self._writes_left <= 0
+
     def add(self, key: bytes) -> bool:
         """Record a new key, and return whether this object is still worth keeping. O(1)."""
-        self._buckets[self.hash_of(key) >> self._shift].append(key)
         self._writes_left -= 1
-        return self._writes_left > 0
+        if self._writes_left <= 0:
+            return self._release(1)
+        self._buckets[self.hash_of(key) >> self._shift].append(key)
+        return True
 
     def discard(self, key: bytes) -> bool:
         """Count a deleted key, and return whether this object is still worth keeping. O(1)."""
         self._has_deleted = True
-        self._writes_left -= 1 + len(key) // _BYTES_PER_WRITE
-        return self._writes_left > 0
+        writes = 1 + len(key) // _BYTES_PER_WRITE
+        self._writes_left -= writes
+        return self._writes_left > 0 or self._release(writes)
+
+    def _release(self, writes: int) -> bool:
+        """Free the share of so many writes, and return whether anything is left."""
+        buckets = writes * _RELEASED_BUCKETS
+        del self._buckets[-buckets:]
+        del self._unhashed[-buckets * _BUCKET_KEYS :]
+        return bool(self._buckets)
 
     def scan(self, live: Collection[bytes], cursor: int, count: int) -> tuple[int, list[bytes]]:
         """Return the next cursor (0 at the end), and about ``count`` of the ``live`` keys."""
