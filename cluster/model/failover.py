@@ -85,6 +85,11 @@ class ManualFailover:
         """Whether this primary has paused writes for a manual failover."""
         return self.state is ManualState.PAUSING
 
+    def is_pause_ending(self, cluster: Cluster) -> bool:
+        """Return whether our primary has paused, but has only a fifth of the timeout left."""
+        limit_ms = cluster.settings.cluster_manual_failover_timeout
+        return self.offset is not None and cluster.now_ms > self.since_ms + limit_ms * 4 // 5
+
     def transition(self, cluster: Cluster, state: ManualState) -> None:
         """Change the state, and resume writes when leaving PAUSING."""
         assert state in TRANSITIONS[self.state], (self.state, state)

@@ -86,7 +86,9 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         return Ineligibility.LOADING
     if not primary.slots:
         return Ineligibility.PRIMARY_WITHOUT_SLOTS
-    if not cluster.manual_failover.is_electing:  # CLUSTER FAILOVER skips the next three checks.
+    # CLUSTER FAILOVER skips the next three checks. But a late winner could not tell its primary
+    # before that resumes its writes, which would be lost.
+    if not cluster.manual_failover.is_electing or cluster.manual_failover.is_pause_ending(cluster):
         # PFAIL is only our own opinion, and the voters would refuse.
         if primary.health is not Health.FAIL:
             return Ineligibility.PRIMARY_NOT_FAILED

@@ -5,7 +5,8 @@
     CATCHING_UP   the replica knows that offset, and waits until it has applied the stream up to it
     ELECTION      the replica holds the usual election (``election.py``), without the delay
 
-So no write is lost. Both nodes return to IDLE when their role changes, or after five seconds.
+So no write is lost. Both nodes return to IDLE when their role changes, or after five seconds. The
+replica must win within four, so that the primary is still paused when it hears of that.
 FORCE, for a primary that is unreachable, begins with ELECTION, which the next cron holds. TAKEOVER
 skips the election too.
 

@@ -21,6 +21,7 @@ from pyredis.cluster.model.messages import (
 )
 from pyredis.cluster.rules import (
     cron,
+    election,
     manual_failover,
     roles,
 )
@@ -119,6 +120,31 @@ def test_a_replica_stands_at_exactly_the_final_offset(offset: int, expected: Man
     manual_failover.poll_offset(rig.cluster)
     assert rig.cluster.manual_failover.state is expected
     assert not rig.sent_to(PING)
+
+
+@pytest.mark.parametrize(
+    ("mode", "late_ms", "wins"),
+    [
+        (FailoverMode.DEFAULT, 4000, True),
+        (FailoverMode.DEFAULT, 4001, False),
+        (FailoverMode.FORCE, MANUAL_TIMEOUT_MS, True),
+    ],
+)
+def test_no_switch_is_won_just_before_the_primary_resumes(
+    mode: FailoverMode, late_ms: int, wins: bool
+) -> None:
+    rig = Rig("replica_a1", cluster_node_timeout=15_000)
+    manual_failover.request(rig.cluster, rig.primary_a, mode)
+    rig.primary_a.offset = rig.server.written = FINAL_OFFSET
+    rig.receive(rig.primary_a, AUTH_ACK, message_flags=PAUSED)
+    if mode is FailoverMode.DEFAULT:
+        manual_failover.poll_offset(rig.cluster)
+    election.run(rig.cluster)
+    rig.wait(late_ms)
+    rig.receive(rig.primary_b, AUTH_ACK)
+    rig.receive(rig.primary_c, AUTH_ACK)
+    election.run(rig.cluster)
+    assert rig.replica_a1.is_replica is not wins
 
 
 def test_a_switch_can_begin_while_the_link_to_the_primary_is_connecting() -> None:
