@@ -65,6 +65,8 @@ EXPLANATIONS: Final[dict[str, str]] = {
 """What a primary does in each state. The subject of the sentence is "startup-guard"."""
 
 _DATA_FLAGS: Final = frozenset(("write", "readonly"))
+# These read keys without such a flag. A resharding would move a slot that they show as empty.
+_SLOT_READS: Final = ("CLUSTER COUNTKEYSINSLOT", "CLUSTER GETKEYSINSLOT")
 
 
 class Offer(NamedTuple):
@@ -225,9 +227,10 @@ class StartupGuard:
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Error | None:
         """Reject reads and writes while the guard holds. Client libraries retry after LOADING."""
-        if self._is_holding() and flags_of(engine, session, entry, argv) & _DATA_FLAGS:
-            return self._refusal("LOADING")
-        return None
+        if not self._is_holding():
+            return None
+        uses_data = flags_of(engine, session, entry, argv) & _DATA_FLAGS
+        return self._refusal("LOADING") if uses_data or entry.spec.name in _SLOT_READS else None
 
     def _refusal(self, code: str) -> Error:
         return Error(f"{code} startup-guard {EXPLANATIONS[self.state]}")
