@@ -200,7 +200,6 @@ def test_a_promoted_replica_that_crashes_at_once_takes_the_data_from_its_sibling
     digest = fill(primary)
     primary.kill()
     promoted("REPLICAOF", "NO", "ONE")
-    group.wait(100)
     del promoted.settings["replicaof"]
     crash(promoted)
     other.follow(promoted)

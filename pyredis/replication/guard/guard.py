@@ -431,6 +431,11 @@ class StartupGuard:
                 "prevent this.",
             )
 
+    def on_promoted(self) -> None:
+        """Record the stream at once, since the next start may already be that of a primary."""
+        if self._file.record.primary:
+            self._update_record()
+
     def on_stream_opened(self) -> None:
         """Record where this replica's data has come from."""
         self._seen_ms.clear()
