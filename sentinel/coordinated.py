@@ -199,13 +199,13 @@ class CoordinatedFailover(Extension):
             self._give_up(now_ms, AbortReason.HANDOVER_INCOMPLETE, f"{target.name} {cause}")
 
     def _give_up(self, now_ms: int, reason: AbortReason, detail: str) -> None:
-        """End a handover that has failed. A forced failover goes on, unless its target is down.
+        """End a handover that has failed. A forced failover goes on, unless its target is lost.
 
         It keeps its target. No votes stop another Sentinel from using the same epoch, and a second
         selection could give that epoch two primaries.
         """
         group, attempt = self.group, self.group.failover
-        if attempt.mode is not Mode.FORCED or (attempt.target and attempt.target.is_down):
+        if attempt.mode is not Mode.FORCED or self._is_target_lost():
             group.abort(now_ms, reason, detail)
             return
         group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
@@ -215,6 +215,15 @@ class CoordinatedFailover(Extension):
         self._is_forcing = group.primary.writes_paused
         if attempt.target is not None:
             group.change_state(now_ms, Transition.HANDOVER_FAILED)
+
+    def _is_target_lost(self) -> bool:
+        """Return whether the target is down, or was disconnected and so may return empty."""
+        attempt = self.group.failover
+        if attempt.target is None:
+            return False
+        connection = attempt.target.link.commands
+        is_connected = connection.is_open and connection.since_ms <= attempt.state_ms
+        return attempt.target.is_down or not is_connected
 
     @property
     def _timeout_ms(self) -> int:

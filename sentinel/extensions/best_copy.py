@@ -8,8 +8,8 @@ too. Scenario: ``best-copy.txt``.
 server holds, as far as INFO shows. A primary whose ``startup-guard`` cannot take its data back is
 down at once, before the replicas copy it. The choice is among the replicas that the plain rules
 would promote: if these exclude all, the group stays down, as in Redis. No empty replica is selected
-while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER. That
-command's failover is also aborted if the selected replica disconnects, since it may return empty.
+while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER. A failover
+is aborted if the selected replica disconnects, since it may return empty.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
 If all servers were down, it counts from the start of the first; further restarts do not renew it.
@@ -122,20 +122,22 @@ class BestCopy(Extension):
             group.last_attempt_ms = None  # Our wait replaces the plain one between attempts.
 
     def _abort_if_target_lost(self, now_ms: int) -> None:
-        """Give up replacing a running primary if the selected replica may have restarted.
+        """Give up if the selected replica may have restarted.
 
         Its next INFO would come too late: a server that restarts empty in the primary role looks
         as if it had been promoted.
         """
         group, attempt = self.group, self.group.failover
         is_promoting = attempt.state in (State.SEND_SLAVEOF_NOONE, State.WAIT_PROMOTION)
-        if not is_promoting or attempt.mode is not Mode.FORCED or not _is_serving_keys(group):
+        if not is_promoting:
             return
+        if attempt.is_handover and not (attempt.mode is Mode.FORCED and _is_serving_keys(group)):
+            return  # The primary may have stepped down; ``coordinated.py`` finds that out.
         connection = group.target.link.commands
         if not connection.is_open or connection.since_ms > attempt.state_ms:
             detail = f"{group.target.name} was disconnected, and may have lost its data"
             group.abort(now_ms, AbortReason.DISCONNECTED, detail)
-            group.last_attempt_ms = None  # A later failure of the primary must not have to wait.
+            group.last_attempt_ms = None  # The next attempt must not have to wait.
 
     def _poll_new_primary(self, now_ms: int) -> int:
         """Poll a newly connected primary for INFO, and return when to do so again."""

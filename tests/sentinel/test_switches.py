@@ -214,3 +214,36 @@ def test_a_plain_switch_loses_writes_with_the_rules_of_redis() -> None:
 def test_a_plain_switch_is_forced_if_the_handover_fails(obstacle: str, promoted_by: str) -> None:
     steps = f"expect at {promoted_by} events +promoted-slave == 1\nend {promoted_by}"
     play(f"{obstacle}{FORCED}{steps}", extensions="all", down_after="30s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["power-off", "kill"])
+@pytest.mark.parametrize("at_ms", [3002, 3004, 3006])
+def test_a_switch_is_not_forced_on_a_target_that_has_restarted(fault: str, at_ms: int) -> None:
+    steps = f"""
+config b: replica-priority 1
+at 2s a: SET k v
+at {at_ms}ms {fault} b
+at 3700ms start b
+expect at 12s a: GET k == v
+end 12s
+"""
+    play(FORCED + steps, extensions="all", down_after="3s")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("at_ms", range(4100, 4500, 50))
+def test_a_failover_does_not_go_on_with_a_target_that_has_restarted(at_ms: int) -> None:
+    """The times lie around the selection and the promotion."""
+    steps = f"""
+config *: startup-guard yes
+config b: replica-priority 1
+at 2s a: SET k v
+at 3s kill a
+at {at_ms}ms kill b
+at {at_ms + 500}ms start b
+expect at 12s b: GET k == v
+expect at 12s c: GET k == v
+end 12s
+"""
+    play(steps, extensions="all", down_after="1s")
