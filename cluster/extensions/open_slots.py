@@ -164,7 +164,8 @@ class OpenSlots(Extension):
     def _check_deletion(self) -> None:
         """Forget the lost slots once our primary's deletions have arrived."""
         cluster, primary = self.cluster, self.cluster.myself.shard
-        self._lost &= cluster.transit_slots
+        # The copy of a slot that is coming back is not ours to declare real.
+        self._lost &= cluster.transit_slots & ~cluster.arriving_slots
         if not self._lost or primary.header is None or primary.header.slots & self._lost:
             return
         heard_ms = primary.last_message_ms or 0

@@ -61,6 +61,7 @@ def find_unfit_replica(cluster: Cluster) -> KnownNode | None:
 def on_snapshot(cluster: Cluster, aux: Mapping[bytes, bytes]) -> None:
     """Take the primary's task, if any, from the auxiliary fields of its snapshot."""
     cluster.end_transit(ALL)
+    cluster.arriving_slots = 0
     if report := aux.get(AUX_FIELD.encode()):
         try:
             on_report(cluster, report)
@@ -72,7 +73,9 @@ def on_report(cluster: Cluster, report: bytes) -> None:
     """Apply ``id:source:target:operation:state:slots``. Raises ValueError."""
     _, _, _, operation, state, ranges = report.decode().split(":")
     slots = doubtful = parse(ranges)
+    cluster.arriving_slots = slots if operation == "import" else 0
     if state in ("completed", "failed"):
+        cluster.arriving_slots = 0
         stay_here = state == ("completed" if operation == "import" else "failed")
         # An empty slot may be left out of TRIMSLOTS, and may later be imported key by key.
         doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()

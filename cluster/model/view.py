@@ -148,6 +148,7 @@ class Cluster:
         # in them may be only a copy. If we restart or are promoted, we delete those keys unless
         # we own the slots. nodes.conf keeps this bitmap.
         self.transit_slots = 0
+        self.arriving_slots = 0  # on a replica: its primary is importing them atomically
         self.trimmed_slots = 0  # on a replica: its primary has trimmed them before we saw a claim
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
@@ -247,6 +248,7 @@ class Cluster:
         self.actions.append(action)
         self.manual_failover.end(self)
         self.must_announce = True
+        self.arriving_slots = 0
         if self.myself.is_replica and self.transit_slots:
             # After a partial resync we still have these keys, until our new primary trims them.
             self.transit_slots &= self.server.slots_with_keys() & ~self.myself.shard.slots

@@ -9,6 +9,7 @@ import pytest
 from pyredis.base.interfaces.machine import Close
 from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.cluster.extensions.open_slots import OpenSlots
+from pyredis.cluster.migration import replicas
 from pyredis.cluster.model import messages
 from pyredis.cluster.model.actions import (
     DropKeys,
@@ -175,6 +176,21 @@ def test_a_replica_leaves_the_deletion_of_lost_keys_to_its_primary(
     rig.server.last_contact_ms = rig.now
     rig.extension(OpenSlots).advance()
     assert rig.cluster.transit_slots == in_transit
+
+
+@pytest.mark.parametrize("hears_of_loss_first", [True, False])
+def test_a_lost_slot_stays_in_transit_while_it_is_imported_again(hears_of_loss_first: bool) -> None:
+    rig = Rig("replica_a1", "open-slots")
+    if hears_of_loss_first:
+        rig.receive(rig.primary_b, PONG, slots=SLOTS_B | SLOT_0)
+    replicas.on_report(rig.cluster, b"id:b:a:import:connecting:0-0")
+    rig.receive(rig.primary_b, PONG, slots=SLOTS_B | SLOT_0)
+    rig.wait(2000)
+    rig.primary_a.offset = rig.server.written = 7
+    rig.receive(rig.primary_a, PONG)
+    rig.server.last_contact_ms = rig.now
+    rig.extension(OpenSlots).advance()
+    assert rig.cluster.transit_slots == SLOT_0
 
 
 def test_a_replica_expects_no_deletions_from_a_primary_that_has_restarted_empty() -> None:
