@@ -186,6 +186,39 @@ def test_a_late_claim_loses_writes_only_after_the_pause_has_ended(line: str) -> 
     assert causes(run(SLOW_CLAIM + line)) == {Cause.LATE_CLAIM}
 
 
+@pytest.mark.slow
+def test_a_late_claim_also_loses_the_writes_of_the_next_target() -> None:
+    text = """
+        cluster {a1} {b1} {c1}
+        config *: cluster-slot-migration-write-pause-timeout 200
+        load w to slot 0 by {a1,c1} rate 20 from 2s until 5s mix none
+        at 2500ms move 0 to b1
+        when a1 enters stream-eof from 2s until 3s delay b1 -> {a1,c1} 1500ms
+        at 3200ms move 0 to c1
+        expect at 3800ms c1: DBSIZE == 1
+        expect at 6s owner 0 == b1
+        end 6s
+    """
+    assert causes(run(text)) == {Cause.LATE_CLAIM}
+
+
+@pytest.mark.slow
+def test_a_source_that_trims_after_the_target_has_lost_the_keys_is_not_to_blame() -> None:
+    text = """
+        cluster {a1} {b1,b2} {c1}
+        config *: save ""
+        load w to slot 0 by {a1} from 2s until 2400ms mix none
+        at 2500ms move 0 to b1
+        when b1 enters takeover b2: CLUSTER FAILOVER FORCE
+        when b1 enters completed kill b1
+        at 3200ms start b1
+        at 5500ms move 0 to c1
+        expect at 7s owner 0 == c1
+        end 7s
+    """
+    assert causes(run(text)) == {Cause.LATE_CLAIM}
+
+
 SECOND_HAND_CLAIM = """\
 cluster {a1} {b1} {c1}
 config *: ha-extensions keep-keys

@@ -18,7 +18,7 @@ class Nodes:
 
     ``text`` describes them, such as "a owns >B k=1, b <A, r of:A": a owns slot 0, migrates it to b
     and has the key k; b imports it; r is a replica of a. The first node owns all other slots. A
-    node can also be "down", "lost" (known, but erased), or "new".
+    node can also be "down", "lost" (known, but erased), "new", or have forgotten B with "-B".
     """
 
     def __init__(self, text: str) -> None:
@@ -42,6 +42,9 @@ class Nodes:
         slots[next(iter(slots))] |= ALL - 1
         known = {each: of for each, of in slots.items() if "new" not in self.words[each.lower()]}
 
+        def without(forgotten: str) -> dict[str, int]:
+            return {each: of for each, of in known.items() if each != forgotten}
+
         def view(name: str, words: list[str]) -> NodeView:
             def after(prefix: str) -> str:
                 return next((w.removeprefix(prefix) for w in words if w.startswith(prefix)), "")
@@ -53,7 +56,7 @@ class Nodes:
                 slots[name.upper()],
                 {0: after(">")} if after(">") else {},
                 {0: after("<")} if after("<") else {},
-                {name.upper(): 0} if "new" in words else known,
+                {name.upper(): 0} if "new" in words else without(after("-")),
                 lambda slot: len(self.keys[name]),
                 lambda: len(self.keys[name]),
             )
@@ -171,6 +174,8 @@ UNFIXABLE = "redis-cli cannot fix slot 0"
             "a: MULTI + DELSLOTSRANGE 0 0 + ADDSLOTSRANGE 0 0 + BUMPEPOCH + EXEC",
         ),
         ("repair", "a, b owns lost, q of:B, r of:B k=1", "r: FAILOVER TAKEOVER"),
+        ("repair", "a -B, b owns, r of:B", "r: FAILOVER TAKEOVER"),
+        ("repair", "a owns, b, r of:A -B", ""),
         ("repair", "a, b owns lost, c", "a: FORGET B; c: FORGET B"),
         ("repair", "a owns, b lost, r of:B", "r: REPLICATE A; a: FORGET B; r: FORGET B"),
         ("add-node n", "a owns, b, n new", "n: MEET a"),

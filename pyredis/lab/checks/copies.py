@@ -79,6 +79,7 @@ class Copies:
         self._clients = run.clients
         self._on_write = on_write
         self._on_violation = on_violation
+        self._overruled: dict[WriteId, str] = {}  # the target, by write whose import was undone
         self._periods_by_replid: dict[str, PrimaryPeriod] = {}
         self._batch_commands: dict[str, list[OperatorCommand]] = {name: [] for name in run.nodes}
 
@@ -322,7 +323,7 @@ class Copies:
         add(period.writes.ever_deleted, client.name, dropped)
         by_handoff = {} if justification else self._handoff_verdicts(primary, client, writes)
         for write in writes:
-            verdict = justification or by_handoff.get(write)
+            verdict = justification or by_handoff.get(write) or self._judge_return(write, client)
             period.writes.deletions[write] = Deletion(self._world.now_us, verdict)
 
     def _handoff_verdicts(
@@ -350,13 +351,23 @@ class Copies:
         replicas ever had it.
         """
         owners = self.owners[write]
-        owners.pop()
+        self._overruled[write] = owners.pop().node
         source = owners[-1]
         holders = (self.of[name].node for name in self.ever_on(*write) if name != source.node)
         was_replicated = any(self._model.shard(node) == source.shard for node in holders)
         deletion = source.writes.deletions.get(write)
         if deletion is not None and deletion.justification is None and not was_replicated:
             source.writes.deletions[write] = Deletion(deletion.time_us, verdict)
+
+    def _judge_return(self, write: WriteId, client: SimClient) -> Verdict | None:
+        """Return a verdict if a replaced target is back with the claim that seemed to be lost."""
+        target = self.of.get(self._overruled.get(write, ""))
+        if target is None or not target.is_ready_primary:
+            return None
+        if not self._model.serves(target.node, client):
+            return None
+        why = f"{target.node.name} came back with a claim that its successor had not heard of"
+        return Verdict(Cause.LATE_CLAIM, why)
 
     def _has_owner_outside(self, shard: str, write: WriteId) -> bool:
         return any(owner.shard != shard for owner in self.owners.get(write, ()))

@@ -33,6 +33,7 @@ class _Exit(NamedTuple):
     disk: NodeDisk
     has_current_files: bool  # they do not date from before its last full sync
     is_aof_failing: bool
+    sync_us: int  # A slow disk may be repaired while the server is down.
 
 
 class RestartCheck:
@@ -68,6 +69,7 @@ class RestartCheck:
             disk=node.disk,
             has_current_files=has_current_files,
             is_aof_failing=bool(aof.errors.message),
+            sync_us=node.sync_us,
         )
 
     def ledger_at_exit(self, node: SimDataNode, client: str) -> bytes:
@@ -148,7 +150,7 @@ class RestartCheck:
             else:
                 # The policy also covers writes that came by replication or by a move, once the
                 # batch that brought them is over.
-                written_us = arrived_us[number] + node.sync_us + 1
+                written_us = arrived_us[number] + self._exits[node.name].sync_us + 1
             if written_us <= durable_us:
                 self._checkers.fail(
                     "restart",
@@ -168,7 +170,7 @@ def _durable_until_us(node: SimDataNode, last_exit: _Exit) -> int | None:
         return None  # as in Redis, the write that finds the disk full is acknowledged
     limit_us = node.ended_us
     if config.appendfsync == "everysec" and node.lost_power:
-        limit_us -= _EVERYSEC_US + node.sync_us
+        limit_us -= _EVERYSEC_US + last_exit.sync_us
         if node.resumed_us > limit_us:  # a paused process cannot sync
             limit_us -= node.resumed_us - node.paused_us
     return limit_us

@@ -157,7 +157,7 @@ def _repair(context: OperatorContext) -> Procedure:
         uncovered = ALL
         for view in views.values():
             uncovered &= ~view.slots
-        if stale := _stale_ids(context):
+        if stale := _stale_ids(context) or _forgotten_owners(views):
             procedure = _replace_lost_nodes(context, stale)
         elif uncovered and views:
             procedure = _cover(views, uncovered)
@@ -173,6 +173,15 @@ def _repair(context: OperatorContext) -> Procedure:
             context.run.remark(f"repair: {error}")
         yield WAIT
     raise ProcedureError(f"the cluster is not repaired after {_REPAIR_ROUNDS} rounds")
+
+
+def _forgotten_owners(views: dict[str, NodeView]) -> dict[str, int]:
+    """Return the IDs and slots of owners that another has forgotten, as in a broken-off del-node.
+
+    Gossip spreads the ban, so a MEET would not last.
+    """
+    owners = [view for view in views.values() if view.slots]
+    return {each.id: each.slots for each in owners if any(each.id not in o.known for o in owners)}
 
 
 def _await_imports(context: OperatorContext) -> Procedure:

@@ -173,6 +173,7 @@ def restart_a(
         run.a.on_copy(run.a)
     run.world.now_us = run.a.ended_us = NOW
     run.a.on_end(run.a)
+    run.a.sync_us = 100  # A slow disk may be repaired while the server is down.
     if is_erased:
         run.a.erase()
     run.a.hold(*kept)
@@ -273,6 +274,11 @@ class TestRestart:
         enable_aof(run.a, "everysec")
         run.a.lost_power = True
         assert restart_a(run, age_us=WINDOW_US) == unsynced("2.000")
+
+    def test_the_window_grows_by_a_sync_of_the_disk_at_the_exit(self, run: StubRun) -> None:
+        enable_aof(run.a, "everysec")
+        run.a.lost_power, run.a.sync_us = True, S
+        assert restart_a(run, age_us=3 * S - 1) == PASSED
 
     def test_a_full_disk_with_everysec(self, run: StubRun) -> None:
         enable_aof(run.a, "everysec")

@@ -216,3 +216,23 @@ def test_only_the_nodes_of_a_second_cluster_need_not_agree() -> None:
     outcome = run(text)
     assert outcome.succeeded, outcome.violations[0]
     assert outcome.checks_made["one-owner"] > 1
+
+
+@pytest.mark.slow
+def test_replicas_that_have_restarted_cannot_be_ranked() -> None:
+    """Exempt: a rival without an offset. An AOF holds none, so the random delay decides."""
+    text = """
+        cluster {a1,a2,a3} {b1} {c1}
+        config *: cluster-node-timeout 1000
+        config *: cluster-replica-validity-factor 0
+        config *: appendonly yes
+        load w to slot 0 by {a1} from 2s until 3500ms mix none
+        at 3s kill BEHIND
+        at 4s kill {a1,a2,a3}
+        at 4010ms start a2
+        at 4010ms start a3
+        at 6100ms start a1
+        end 8s
+    """
+    found = [causes(run(text.replace("BEHIND", name))) for name in ("a2", "a3")]
+    assert {Cause.PASSED_OVER} in found

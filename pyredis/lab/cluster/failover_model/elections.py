@@ -8,7 +8,8 @@
 A *rival* is another replica that could have taken over: it may fail over, and it has reached the
 winner and all running voters without a lost packet since its primary was lost. Ranks only order the
 first requests for votes. If a voter misses these, or has voted for another shard in that epoch, any
-replica may win, so the winner has no rivals.
+replica may win, so the winner has no rivals. Nor can a rank favor a replica that has restarted
+without its offset, as from an AOF.
 """
 
 from __future__ import annotations
@@ -146,6 +147,7 @@ class ElectionModel:
             if each is not old
             and self._is_same_shard(each, winner)
             and not each.engine.config.cluster_replica_no_failover
+            and (each.incarnation == 1 or self._nodes[each.name].cluster.server.offset())
             and self._model.faults.reliable_since_us(each, [winner, *voters]) < lost_us
         ]
 

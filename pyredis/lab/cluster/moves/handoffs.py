@@ -6,17 +6,20 @@ config epochs decide. The loser deletes its keys:
 
     late-claim        The target wins. The source's shard loses the writes since it has resumed:
                       after the pause has timed out, the task was canceled, the source has
-                      restarted, or a replica has replaced it.
+                      restarted, or a replica has replaced it. If it has meanwhile moved the slot to
+                      a third shard, that one loses them.
     overruled-claim   The source's shard wins, because it has got a greater epoch meanwhile. The
                       target's shard loses the writes since its claim, and those that the source
                       had sent to none of its own replicas.
 
-Any earlier write is on both sides, and so must survive. The facts come from the nodes' decisions.
+Any earlier write is on both sides, and so must survive, unless the target has lost it in a restart.
+The facts come from the nodes' decisions.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from itertools import zip_longest
 from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 from pyredis.cluster.migration.outcomes import (
@@ -60,12 +63,21 @@ class SlotHandoffs:
 
     def loss_of(self, loser: SimClusterNode, shard: str) -> HandoffLoss | None:
         """Return which writes a primary of ``shard`` may discard, now that it has lost the slot."""
-        for handoff in sorted(self._handoffs(), key=lambda each: -each.claimed_us):
+        handoffs = sorted(self._handoffs(), key=lambda each: -each.claimed_us)
+        for handoff, earlier in zip_longest(handoffs, handoffs[1:]):
             if loser is handoff.source or shard == _shard(handoff.source):
                 return self._late_claim(handoff, shard)
             if loser is handoff.target or shard == _shard(handoff.target):
+                if earlier is not None and self._is_won_by_rival(handoff, earlier, loser):
+                    return self._late_claim(earlier, _shard(earlier.source))
                 return self._overruled_claim(handoff, loser)
         return None
+
+    def _is_won_by_rival(self, handoff: _Handoff, earlier: _Handoff, loser: SimClusterNode) -> bool:
+        """Return whether a source has handed the slot off twice, and its first target has won."""
+        winner = loser.cluster.table.owners[self._slot]
+        has_won = winner is not None and winner.shard_id == _shard(earlier.target)
+        return has_won and _shard(earlier.source) == _shard(handoff.source)
 
     def _late_claim(self, handoff: _Handoff, shard: str) -> HandoffLoss | None:
         resumption = min(self._resumptions(handoff, shard), default=None)
