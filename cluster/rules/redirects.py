@@ -9,7 +9,7 @@ matching line decides:
     the cluster is down                              CLUSTERDOWN, unless such reads are allowed
     the slot is open, and the command is MIGRATE     served
     MIGRATING, and some of the keys are missing      TRYAGAIN
-    MIGRATING, and all of the keys are missing       ASK <slot> <target>
+    MIGRATING, and all of the keys are missing       ASK <slot> <target>; LOADING after a crash
     IMPORTING, and the client has sent ASKING        served; TRYAGAIN if one of several is missing
     a READONLY read on a replica of the owner        served
     another node owns the slot                       MOVED <slot> <owner>
@@ -31,6 +31,7 @@ from pyredis.protocol.resp import Error
 
 CROSSSLOT: Final = "CROSSSLOT Keys in request don't hash to the same slot"
 TRYAGAIN: Final = "TRYAGAIN Multiple keys request during rehashing of slot"
+MAY_RETURN: Final = "LOADING startup-guard: a replica may have this key, which a restart has lost"
 UNOWNED: Final = "CLUSTERDOWN Hash slot not served"
 DOWN: Final = "CLUSTERDOWN The cluster is down"
 READS_ONLY: Final = "CLUSTERDOWN The cluster is down and only accepts read commands"
@@ -87,6 +88,8 @@ def redirect(
     match route(is_owner, is_migrating, is_importing, request.is_asking, len(keys), missing):
         case Route.TRYAGAIN:
             return Error(TRYAGAIN)
+        case Route.ASK if cluster.server.guard_state():
+            return Error(MAY_RETURN)  # The target would create a second copy.
         case Route.ASK:
             return _redirection(cluster, "ASK", slot, cluster.migrating[slot], request)
         case Route.MOVED if not _may_read(cluster, request, owner):

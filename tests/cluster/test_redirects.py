@@ -62,6 +62,14 @@ def test_a_migrating_slot(cluster: Cluster) -> None:
     assert answer(cluster, b"{b}3", is_sharded=True) == ""
 
 
+def test_no_ask_for_a_key_that_the_guard_may_take_back(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.migrating[SLOT] = cluster.nodes["b" * 40]
+    monkeypatch.setattr(cluster.server, "guard_state", lambda: "waiting")
+    assert answer(cluster, b"{b}3").startswith("LOADING")
+
+
 def test_an_importing_slot(cluster: Cluster) -> None:
     other = cluster.nodes["b" * 40]
     cluster.table.assign(1 << SLOT, other)
