@@ -199,8 +199,7 @@ class SentinelFailoverModel(FailoverModel):
         """Return whether the leader began a handover, and no Sentinel has forced the switch."""
         since_us = selection.time_us - US_PER_S  # A rival's SLAVEOF may still be under way.
         return selection.is_handover and not any(
-            isinstance(event, FailoverStateChanged)
-            and (event.group, event.transition) == (selection.group, Transition.HANDOVER_FAILED)
+            _forces(event, selection.group)
             for sentinel in self._sentinels()
             for time_us, event in sentinel.decisions
             if time_us >= since_us
@@ -334,3 +333,12 @@ class SentinelFailoverModel(FailoverModel):
     def _name_of(self, member: Member) -> str:
         """Return the name of the simulated node at a member's address."""
         return self.run.node_at(member.host, str(member.port))
+
+
+def _forces(event: object, group: str) -> bool:
+    """Return whether a Sentinel has decided to promote a replica without a handover."""
+    if isinstance(event, ReplicaSelected):
+        return event.group == group and not event.is_handover
+    if isinstance(event, FailoverStateChanged):
+        return event.group == group and event.transition is Transition.HANDOVER_FAILED
+    return False
