@@ -12,6 +12,7 @@ OOM_SCORE_PATH = "/proc/self/oom_score_adj"
 
 _M_TRIM_THRESHOLD = -1
 _M_MMAP_THRESHOLD = -3
+_M_ARENA_MAX = -8
 _MAPPED_BYTES_MIN = 4 << 20
 _PR_SET_NAME = 15
 _PR_SET_THP_DISABLE = 41
@@ -25,15 +26,18 @@ _INODE = 9
 _LISTENING = "0A"
 
 
-def fix_allocator_thresholds() -> None:
-    """Fix glibc's mmap and trim thresholds, so that freed large tables return to the system.
+def tune_allocator() -> None:
+    """Make glibc return freed large tables to the system, and keep a single heap.
 
     By default glibc raises its mmap threshold up to 32 MB, and then retains the tables that a dict
     has outgrown: 30 MB with a million keys. A mapped block costs one fault per page, so the
     threshold stays above the size of typical values; at 256 kB, values of 1 MB took twice as long.
-    Does nothing without glibc.
+
+    A thread would map a heap of its own, of 64 MB. Under ``ulimit -v``, that can take all of the
+    memory that the server keeps in reserve. Does nothing without glibc.
     """
     if sys.platform == "linux" and hasattr(libc := ctypes.CDLL(None), "mallopt"):
+        libc.mallopt(_M_ARENA_MAX, 1)
         libc.mallopt(_M_MMAP_THRESHOLD, _MAPPED_BYTES_MIN)
         libc.mallopt(_M_TRIM_THRESHOLD, 2 * _MAPPED_BYTES_MIN)
 

@@ -144,7 +144,7 @@ def prepare(config: Config, log: Log) -> None:
         ("crash-log-enabled",), lambda: report_crashes(log, enabled=config.crash_log_enabled)
     )
     show_stacks_on_alarm(log)
-    linux.fix_allocator_thresholds()
+    linux.tune_allocator()
     if config.disable_thp:
         linux.disable_huge_pages()
 

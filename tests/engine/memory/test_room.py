@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from contextlib import closing
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -363,10 +364,14 @@ def test_writes_are_refused_while_the_system_has_no_reserve() -> None:
     assert client("SET", "other", "v") == b"OK"
 
 
+def address_space_bytes(server: PyredisProcess) -> int:
+    pages = int(Path(f"/proc/{server.process.pid}/statm").read_bytes().split()[0])
+    return pages * pytest.importorskip("resource").getpagesize()
+
+
 def limit_growth(server: PyredisProcess, growth_bytes: int) -> None:
     resource, pid = pytest.importorskip("resource"), server.process.pid
-    pages = int(Path(f"/proc/{pid}/statm").read_bytes().split()[0])
-    size_bytes = pages * resource.getpagesize() + growth_bytes
+    size_bytes = address_space_bytes(server) + growth_bytes
     resource.prlimit(pid, resource.RLIMIT_AS, (size_bytes, size_bytes))
 
 
@@ -400,6 +405,17 @@ def test_a_process_without_memory_refuses_writes_and_goes_on(limited, name, argu
         stored += 1
     assert reply.startswith(b"OOM")
     assert client("DBSIZE") == stored + 1 > 200
+
+
+@pytest.mark.slow
+@pytest.mark.linux("reads the address space of another process")
+def test_the_first_background_fsync_needs_no_more_than_the_reserve(tmp_path):
+    with closing(PyredisProcess("--dir", str(tmp_path), "--appendonly", "yes")) as server:
+        client = server.client()
+        before_bytes = address_space_bytes(server)
+        client("SET", "k", "v")
+        assert client("WAITAOF", 1, 0, 0) == [1, 0]
+        assert address_space_bytes(server) - before_bytes < 16 << 20
 
 
 @pytest.mark.slow
