@@ -54,6 +54,15 @@ def _vector_set_copy(argv: list[bytes], expected: Any, got: Any) -> bool:
     return name(argv) == b"COPY" and expected == ("-", b"ERR not supported for this module key")
 
 
+def _saturates(argv: list[bytes], expected: Any, got: Any) -> bool:
+    return (expected, got) == (-INT64_MAX - 1, INT64_MAX)
+
+
+def _is_refused_as_write(argv: list[bytes], expected: Any, got: Any) -> bool:
+    is_refused = is_error(got) and b"has no permissions to run the 'V" in got[1]
+    return is_refused and name(argv) in (b"VADD", b"VREM", b"VSETATTR")
+
+
 def _has_misidentified_keys(argv: list[bytes], expected: Any, got: Any) -> bool:
     if name(argv) == b"COMMAND GETKEYSANDFLAGS" and _lacks_flags(expected, got):
         return True
@@ -313,5 +322,18 @@ ROWS: Final = (
         "the module of Redis does not implement it",
         _vector_set_copy,
         ends=True,
+    ),
+    Row(
+        ("VADD", "VREM", "VSETATTR"),
+        "permissions for writes to a vector set",
+        "Redis leaves these commands out of @write",
+        _is_refused_as_write,
+        ends=True,
+    ),
+    Row(
+        ("EVAL",),
+        "a script's result of 2**63",
+        "Redis' conversion from Lua's double overflows to the smallest integer",
+        _saturates,
     ),
 )

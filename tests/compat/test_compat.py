@@ -192,7 +192,7 @@ def test_comparison_rules_allow_undefined_behavior() -> None:
     assert differences.explain(asked, [[b"k", []]], flagged)
     assert not differences.explain(asked, [[b"other", []]], flagged)
     assert not differences.explain(asked, flagged, [[b"k", []]])
-    assert len(differences.ROWS) <= 6
+    assert len(differences.ROWS) <= 8
 
 
 def test_commands_called_by_a_script_are_recognized() -> None:
