@@ -158,6 +158,7 @@ def _size(condition: syntax.BaseExpression) -> int:
     return sum(
         1 + len(part.path.segments) if isinstance(part, syntax.FilterQuery) else 1
         for part in syntax.walk(condition)
+        if not isinstance(part, syntax.GroupExpression)
     )
 
 
@@ -167,6 +168,8 @@ def _size(condition: syntax.BaseExpression) -> int:
 def _test(parsed: syntax.BaseExpression) -> Expression:
     """Translate a condition. A query alone tests whether it has a match."""
     match parsed:
+        case syntax.GroupExpression():
+            return _test(parsed.expr)
         case syntax.PrefixExpression(operator="!"):
             negated = _test(parsed.right)
             return lambda value, scope: not negated(value, scope)
@@ -201,6 +204,8 @@ def _matches(query: syntax.FilterQuery) -> Expression:
 
 def _operand(parsed: syntax.BaseExpression) -> Expression:
     match parsed:
+        case syntax.GroupExpression():
+            return _operand(parsed.expr)
         case syntax.Nil():
             return lambda value, scope: None
         case syntax.FilterExpressionLiteral(value=literal):
