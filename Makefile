@@ -1,5 +1,5 @@
 # Every target creates the virtual environment in the checkout and installs the packages that it
-# needs. The only requirements are make and Python 3.11 or newer; on Windows, also a POSIX shell
+# needs. The only requirements are make and Python 3.14 or newer; on Windows, also a POSIX shell
 # such as that of Git. Python 3.15 also needs a C compiler (docs/platforms.md).
 
 PYTHON ?= python3
@@ -30,20 +30,20 @@ help:  ## list the targets
 
 # Patterns for the output of `python --version`: the versions on which pyredis runs, and those for
 # which every package is known to have a wheel.
-SUPPORTED := ^Python 3\.(1[1-9]|[2-9][0-9])
-WITH_WHEELS := ^Python 3\.(11|12|13|14)\.
+SUPPORTED := ^Python 3\.(1[4-9]|[2-9][0-9])
+WITH_WHEELS := ^Python 3\.(14)\.
 
 # Print the Python that the user has named, or else the first with wheels, or else any that works.
 NAMED_PYTHON := $(if $(filter file,$(origin PYTHON)),,$(PYTHON))
-PYTHONS := python3 python3.15 python3.14 python3.13 python3.12 python3.11 python
+PYTHONS := python3 python3.15 python3.14 python
 define FIND_PYTHON
 choose() { if $$1 --version 2>&1 | grep -Eq "$$2"; then echo $$1; exit; fi; }; \
 for each in $(NAMED_PYTHON); do choose $$each '$(SUPPORTED)'; done; \
 for each in $(PYTHONS); do choose $$each '$(WITH_WHEELS)'; done; \
 for each in $(PYTHONS); do choose $$each '$(SUPPORTED)'; done; \
 found=$$($(PYTHON) --version 2>&1) || found="not there"; \
-echo "pyredis needs Python 3.11 or newer; $(PYTHON) is $$found." \
-    "Install one, or name it: make run PYTHON=/path/to/python3.12" >&2; \
+echo "pyredis needs Python 3.14 or newer; $(PYTHON) is $$found." \
+    "Install one, or name it: make run PYTHON=/path/to/python3.14" >&2; \
 exit 1
 endef
 
@@ -67,11 +67,11 @@ if echo "$$version" | grep -Eq '$(WITH_WHEELS)'; then exit; fi; \
 if $(INSTALL) --only-binary :all: "$(1)" 2>/dev/null; then exit; fi; \
 problem="pip found no wheel of $(firstword $(1)) for $$version"; \
 if $(CAN_COMPILE); then \
-    echo "$$problem. Compiling it takes $(2). Python 3.11 to 3.14 need no compilation."; \
+    echo "$$problem. Compiling it takes $(2). Python 3.14 needs no compilation."; \
     $(COMPILE) "$(1)"; \
 else \
     echo "$$problem, and a C compiler or Python's header files are missing." \
-        "Install them, or use Python 3.11 to 3.14." >&2; \
+        "Install them, or use Python 3.14." >&2; \
     rm -f $(VENV)/.created; \
     exit 1; \
 fi
@@ -173,7 +173,7 @@ PRETTIER ?= --check
 style-js:  ## check the format and the types of the JavaScript; needs Node.js
 	npx --yes prettier@3.10.3 --print-width 100 --log-level warn $(PRETTIER) \
 	    $$(git ls-files '*.js')
-	npx --yes --package typescript@5.9.3 tsc --project jsconfig.json
+	npx --yes --package typescript@7.1.2 tsc --project jsconfig.json
 
 check: style test  ## run style, test, and the fast tests of what is built on the server
 	$(BIN)/python $(PYTEST) --tier=ci -m "not slow"

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from setuptools import find_packages, setup
 
-if sys.version_info < (3, 11):
+if sys.version_info < (3, 14):
     sys.exit(
-        f"pyredis needs Python 3.11 or newer; this is Python {sysconfig.get_python_version()}."
+        f"pyredis needs Python 3.14 or newer; this is Python {sysconfig.get_python_version()}."
     )
 
 # The folders sentinel/ and cluster/ are installed inside pyredis (package-dir in pyproject.toml).

@@ -30,7 +30,7 @@ from compat.environments import ROOT, cache, is_installed, mark_installed, run
 from compat.release import requirements
 from pyredis.tools.console import exit_on_signals
 
-PYTHON_VERSION: Final = "3.12"
+PYTHON_VERSION: Final = "3.14"
 TEST_PACKAGES: Final = ("pytest", "pytest-timeout", "colorama", "redis", "time-machine")
 TESTS: Final = "tests/platforms/test_end_to_end.py"
 QUICK_PYTHON_VERSION: Final = "3.11"  # newer ones copy files with a call that Wine 8 lacks

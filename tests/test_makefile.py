@@ -63,34 +63,34 @@ def test_help_lists_every_target(tmp_path: Path) -> None:
     assert make(tmp_path, "help").stdout == output
 
 
-@pytest.mark.parametrize("found", ["Python 3.10.12", "Python 2.7.18", "not there"])
+@pytest.mark.parametrize("found", ["Python 3.13.1", "Python 2.7.18", "not there"])
 def test_old_python_is_reported_in_one_line(tmp_path: Path, found: str) -> None:
     pythons = {} if found == "not there" else {"python3": found.split()[1]}
     end = make(tmp_path, "run", **pythons)
     output = end.stderr.splitlines()
     assert end.returncode == 2
-    assert output[0].startswith(f"pyredis needs Python 3.11 or newer; python3 is {found}.")
+    assert output[0].startswith(f"pyredis needs Python 3.14 or newer; python3 is {found}.")
     assert len(output) == 2, "the second line comes from make itself"
     assert not (tmp_path / ".venv").exists()
 
 
 def test_a_newer_python_is_found(tmp_path: Path) -> None:
-    output = make(tmp_path, "run", python3="3.10.12", python3_12="3.12.1").stdout
-    assert output.startswith("Setting up .venv with python3.12. ")
+    output = make(tmp_path, "run", python3="3.13.1", python3_14="3.14.2").stdout
+    assert output.startswith("Setting up .venv with python3.14. ")
     assert "-m venv --clear .venv" in (tmp_path / "log").read_text()
 
 
 def test_explicitly_named_python_takes_precedence(tmp_path: Path) -> None:
-    end = make(tmp_path, "run", "PYTHON=python3.11", python3_11="3.11.2", python3_12="3.12.1")
-    assert end.stdout.startswith("Setting up .venv with python3.11. ")
+    end = make(tmp_path, "run", "PYTHON=mine", mine="3.14.1", python3_14="3.14.2")
+    assert end.stdout.startswith("Setting up .venv with mine. ")
 
 
 @pytest.mark.parametrize(
     ("pythons", "chosen"),
     [
         ({"python3": "3.15.1", "python3_15": "3.15.1", "python3_14": "3.14.2"}, "python3.14"),
-        ({"python3": "3.15.1", "python": "3.11.2"}, "python"),
-        ({"python3": "3.12.1", "python3_14": "3.14.2"}, "python3"),
+        ({"python3": "3.15.1", "python": "3.14.2"}, "python"),
+        ({"python3": "3.14.1", "python3_14": "3.14.2"}, "python3"),
     ],
 )
 def test_a_python_with_wheels_is_preferred(

@@ -20,7 +20,7 @@ def test_nothing_advises_installing_by_the_name_of_the_project() -> None:
 
 def test_older_python_is_told_which_version_is_needed() -> None:
     program = (
-        "import setuptools, runpy, sys; sys.version_info = (3, 10); runpy.run_path('setup.py')"
+        "import setuptools, runpy, sys; sys.version_info = (3, 13); runpy.run_path('setup.py')"
     )
     done = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True)
-    assert done.stderr.startswith("pyredis needs Python 3.11 or newer")
+    assert done.stderr.startswith("pyredis needs Python 3.14 or newer")

@@ -32,7 +32,10 @@ jobs:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: make check PYTHON=python
       - if: runner.os == 'Linux'
         run: make style-js
@@ -43,10 +46,10 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14"]
+        python: ["3.14", "3.15"]
         options: [""]
         include:
-          - { python: "3.11", options: --oldest }
+          - { python: "3.14", options: --oldest }
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
@@ -60,9 +63,12 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make dist
       - run: .venv/bin/python -m compat.release.wheels
-      - run: pipx install dist/*.whl && pyredis lab run first-failover
+      - run: pipx install --python python dist/*.whl && pyredis lab run first-failover
       - uses: actions/upload-artifact@v7
         with:
           name: dist
@@ -73,6 +79,9 @@ jobs:
     timeout-minutes: 10
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: make docs
       - run: .venv/bin/pyredis lab site build/manual/sandbox
       - uses: actions/upload-pages-artifact@v5
@@ -100,7 +109,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 40
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init # some tests create namespaces
     steps:
       - uses: actions/checkout@v6
@@ -108,6 +117,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: bash .ci/run
 
   # The jobs of `make test-long`, without those that need the outside samples or Kubernetes.
@@ -119,6 +131,9 @@ jobs:
       names: ${{ steps.list.outputs.names }}
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - id: list
         run: |
           python3 >>"$GITHUB_OUTPUT" <<'END'
@@ -136,7 +151,7 @@ jobs:
       matrix:
         job: ${{ fromJSON(needs.nightly-jobs.outputs.names) }}
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --privileged --init # the checks of deploy/ create namespaces
       volumes: [/var/lib/docker]
       # The runner's engine cannot see this container's files. In the job's `env`, the variable
@@ -149,6 +164,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: bash .ci/install long
       - if: startsWith(matrix.job, 'deploy')
         run: |

@@ -30,7 +30,8 @@ def install(folder: Path, python: str, is_oldest: bool, redis: str | None) -> Pa
     pip = [*UV, "pip", "install", "--python", str(interpreter)]
     run([*UV, "venv", "--clear", "--python", python, str(folder)])
     resolution = "lowest-direct" if is_oldest else "highest"
-    run([*pip, "--only-binary", ":all:", "--resolution", resolution, *packages])
+    binaries = ["--only-binary", ":all:", "--no-binary", "python-neo-lzf"]  # no wheel for 3.15
+    run([*pip, *binaries, "--resolution", resolution, *packages])
     run([*pip, "--no-deps", "--editable", str(ROOT)])
     if redis:
         run([*pip, f"redis=={redis}"])

@@ -178,7 +178,7 @@ def main():
     parser.add_argument("--stay", action="store_true", help="keep running until Ctrl-C")
     options = parser.parse_args()
     if not (shutil.which("node") and (npm := shutil.which("npm"))):
-        sys.exit("The checkout service needs Node.js 20 or newer, with npm.")
+        sys.exit("The checkout service needs Node.js 26 or newer, with npm.")
     if not (HERE / "node_modules" / "ioredis").exists():
         install = [npm, "install", "--no-package-lock", "--no-audit", "--no-fund"]
         if subprocess.run(install, cwd=HERE).returncode:

@@ -64,8 +64,8 @@ def test_the_hash_seed_of_the_interpreter_does_not_matter() -> None:
 @pytest.mark.needs("micromamba")
 @pytest.mark.timeout(600)  # The first run installs that Python.
 def test_the_version_of_the_interpreter_does_not_matter() -> None:
-    python = str(conda_environment("python-3.14", ["python=3.14"]) / "bin" / "python")
-    other = python_environment("simulator-3.14", own_requirements(), interpreter=python)
+    python = str(conda_environment("python-3.15", ["python=3.15"]) / "bin" / "python")
+    other = python_environment("simulator-3.15", own_requirements(), interpreter=python)
     assert hashes(str(other), "3") == here()
 
 

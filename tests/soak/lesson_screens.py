@@ -26,7 +26,7 @@ from tests.support.browser import chromium, serve_sandbox, watched_page
 
 SIZES = {"laptop": {"width": 1366, "height": 768}, "phone": {"width": 390, "height": 844}}
 FIRST_WORDS_MAX = 80
-_AXE = "axe-core@4.14.1"
+_AXE = "axe-core@4.14.2"
 _CHECKER = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
 _STEPS = 'async (item) => (await import("./course/steps.js")).stepsOf(item)'
 

@@ -29,15 +29,14 @@ _SETUP: Final = """\
 #!/bin/sh
 set -e
 cd "$(dirname "$0")"
-python=python3
-if ! python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
-    python=python3.11
-fi
-if ! $python -m venv venv; then
+if ! python3 -m venv tools; then
     apt-get update
-    DEBIAN_FRONTEND=noninteractive apt-get install -y $python $python-venv
-    $python -m venv --clear venv
+    DEBIAN_FRONTEND=noninteractive apt-get install -y python3 python3-venv
+    python3 -m venv --clear tools
 fi
+# The image's own Python may be too old. uv then downloads one.
+tools/bin/python -m pip install uv
+UV_PYTHON_INSTALL_DIR="$PWD/python" tools/bin/uv venv --seed --python 3.14 venv
 venv/bin/python -m pip install -r requirements.txt
 venv/bin/python -m compileall -q pyredis
 """
