@@ -92,7 +92,6 @@ def source_distribution(name: str, version: str) -> Path:
                  name, "--dest", temporary, f"{name}=={version}"])  # fmt: skip
             (archive,) = Path(temporary).iterdir()
             with tarfile.open(archive) as tar:
-                tar.extraction_filter = getattr(tarfile, "data_filter", None)  # since 3.11.4
                 tar.extractall(temporary)
             Path(temporary, archive.name.removesuffix(".tar.gz")).rename(folder)
     return folder

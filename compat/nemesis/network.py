@@ -7,7 +7,6 @@ namespace of its own, which it leaves changed.
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import itertools
 import os
 import subprocess
@@ -15,7 +14,6 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 _ROUTER = "10.77.0.254"
-_CLONE_NEWNET = 0x4000_0000
 _OWN_NAMESPACE = "/proc/thread-self/ns/net"
 
 
@@ -38,9 +36,9 @@ class Network:
         """Attach a new host to the router, and return its address."""
         number = len(self._namespaces) + 1
         host, link = f"10.77.0.{number}", f"v{number}"
-        _libc("unshare", _CLONE_NEWNET)
+        os.unshare(os.CLONE_NEWNET)
         self._namespaces[host] = namespace = os.open(_OWN_NAMESPACE, os.O_RDONLY)
-        _libc("setns", self._router, _CLONE_NEWNET)
+        os.setns(self._router, os.CLONE_NEWNET)
         outside = (
             f"link add {link} type veth peer name eth0 netns /proc/{os.getpid()}/fd/{namespace}",
             f"address add {_ROUTER}/32 dev {link}",
@@ -62,7 +60,7 @@ class Network:
     def on(self, host: str) -> Iterator[None]:
         """Put the calling thread on a host, with the sockets and processes that it creates."""
         with _returning():
-            _libc("setns", self._namespaces[host], _CLONE_NEWNET)
+            os.setns(self._namespaces[host], os.CLONE_NEWNET)
             yield
 
     def others(self, hosts: Iterable[str]) -> set[str]:
@@ -101,7 +99,7 @@ def private_network() -> Iterator[Network]:
     Raises OSError, as without root.
     """
     with _returning():
-        _libc("unshare", _CLONE_NEWNET)
+        os.unshare(os.CLONE_NEWNET)
         with contextlib.closing(Network()) as network:
             yield network
 
@@ -113,15 +111,9 @@ def _returning() -> Iterator[None]:
         try:
             yield
         finally:
-            _libc("setns", original.fileno(), _CLONE_NEWNET)
+            os.setns(original.fileno(), os.CLONE_NEWNET)
 
 
 def _ip(commands: Iterable[str]) -> None:
     script = "".join(f"{command}\n" for command in commands)
     subprocess.run(["ip", "-batch", "-"], input=script, text=True, check=True)
-
-
-def _libc(function: str, *arguments: int) -> None:
-    """Make a system call that ``os`` has only since Python 3.12. Raises OSError."""
-    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments):
-        raise OSError(ctypes.get_errno(), f"{function}: {os.strerror(ctypes.get_errno())}")

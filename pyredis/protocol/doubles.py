@@ -41,8 +41,7 @@ _INFINITIES: Final = {b"-inf": -inf, b"+inf": inf}
 _PLAIN = re.compile(rb"[-0-9.,]*")  # what float() either reads as Redis does, or refuses
 _PLAIN_BYTES_MAX: Final = 64  # too few to overflow, or to underflow
 _BATCH: Final = 1024  # texts that stay in the processor's cache from one pass to the next
-# Runs of digits are possessive, so matching is O(length). Groups are not: before Python 3.11.5, a
-# possessive group that failed halfway kept what it had consumed, and "1e" was a number.
+# Runs of digits are possessive, so matching is O(length).
 _NUMBER = re.compile(
     rb"(?P<sign>[+-]?)(?:"
     rb"0[xX](?P<hex>[0-9a-fA-F]++(?:\.[0-9a-fA-F]*+)?|\.[0-9a-fA-F]++)"

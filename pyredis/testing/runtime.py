@@ -13,8 +13,7 @@ is the server's own and cannot be patched, so timeouts still end.
 
 A new server is cheap: constants are built once a process, and command entries and the Lua state at
 first use. ``reset()`` builds a new engine, so no state can be forgotten. ``dismantle`` breaks the
-reference cycles of an ended server, which is thus freed at once. Together with a client, it has
-slightly fewer objects than the 700 at which Python 3.11 would collect garbage in every test.
+reference cycles of an ended server, which is thus freed at once.
 
 A finalizer may use the server: the garbage collector does not start while the lock is held, and
 closing a connection only queues the close. At exit, garbage is collected while the ports' threads

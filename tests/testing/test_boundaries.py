@@ -287,7 +287,7 @@ def test_memory_socket_behaves_like_a_socket(server: Server) -> None:
 def test_memory_stream_behaves_like_the_streams_of_asyncio(server: Server) -> None:
     async def main() -> None:
         with server._runtime.lock:
-            stream = MemoryStream(server._node.connect(), lambda: None, yields=False)
+            stream = MemoryStream(server._node.connect(), lambda: None)
         assert stream.transport.get_extra_info("peername") == stream.getpeername()
         assert stream.get_extra_info("sockname") == stream.getsockname()
         assert stream.get_extra_info("socket", "none") == "none"

@@ -185,19 +185,6 @@ def test_the_class_of_the_pool_can_be_chosen() -> None:
         assert client.ping()
 
 
-@pytest.mark.skipif(redis.VERSION < (8,) or sys.version_info >= (3, 12), reason="nor in fakeredis")
-def test_async_commands_let_other_tasks_run() -> None:
-    async def sees_other_task() -> bool:
-        client = FakeAsyncRedis()
-        writer = asyncio.create_task(client.set("key", 1))
-        with mock.patch("asyncio.sleep", side_effect=AssertionError):
-            values = [await client.get("key") for _ in range(20)]
-        await writer
-        return b"1" in values
-
-    assert asyncio.run(sees_other_task())
-
-
 @pytest.mark.parametrize("protocol", PROTOCOLS)
 def test_any_password_is_accepted_until_one_is_configured(protocol: dict[str, int]) -> None:
     assert FakeRedis(username="app", password="production", **protocol).ping()

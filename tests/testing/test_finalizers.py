@@ -76,7 +76,7 @@ def test_the_threads_swap_roles_for_a_finalizer(
     [
         pytest.param(lambda server: server.client().xadd("stream", {"a": 1}), id="port"),
         pytest.param(lambda server: FakeRedis(server=server).blpop("jobs", 0.01), id="waiting"),
-        # From Python 3.12 on, a collection starts some time after the allocation that causes it.
+        # A collection starts some time after the allocation that causes it.
         pytest.param(
             lambda server: [FakeRedis(server=server).ping() for _ in range(100)], id="replies"
         ),

@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
 if sys.platform == "win32":
     import ctypes
-    import time
 
     from pyredis.base.system import win32
 
@@ -160,14 +159,7 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
     import asyncio
 
     if sys.platform == "win32":
-
-        class Loop(asyncio.SelectorEventLoop):
-            def time(self) -> float:
-                return time.perf_counter()  # before Python 3.13, ``monotonic`` has steps of 16 ms
-
-        loop = Loop(new_selector())
-        loop._clock_resolution = 1e-6  # type: ignore[attr-defined]
-        return loop
+        return asyncio.SelectorEventLoop(new_selector())
     try:
         import uvloop
     except ImportError:

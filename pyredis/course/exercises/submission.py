@@ -179,8 +179,7 @@ def from_json(value: Any, depth: int = 0) -> Any:
 def _with_counting(tree: ast.Module) -> ast.Module:
     """Insert a call of the step counter into every loop, comprehension, function and handler.
 
-    ``sys.settrace`` would not do: it misses ``while True: pass`` in Python 3.11, and a bare
-    ``except`` switches it off.
+    ``sys.settrace`` would not do: a bare ``except`` switches it off.
     """
 
     def counter(place: ast.AST) -> ast.Call:
@@ -219,7 +218,7 @@ class LocalModule:
         except SyntaxError as error:
             place = f"{filename}, line {error.lineno}" if error.lineno else filename
             raise SubmissionError(f"{place}: syntax error: {error.msg}") from None
-        except (ValueError, RecursionError, MemoryError):
+        except ValueError, RecursionError, MemoryError:
             raise SubmissionError(f"{filename} is not valid Python source code") from None
         self._modules: dict[str, types.ModuleType] = {}
         self._library: dict[str, Any] = {}

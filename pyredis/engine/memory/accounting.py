@@ -1,6 +1,6 @@
 """Memory accounting for the dataset: the size in bytes of every key and value.
 
-The sizes follow CPython 3.11's object layouts and its allocator's 16-byte granularity:
+The sizes follow CPython's object layouts and its allocator's 16-byte granularity:
 
     a value       ``DataType.memory_bytes``; for a string, 33 + its length
     a key         its name, plus KEY_BYTES for its share of the database's tables

@@ -61,11 +61,6 @@ class ProcessState(enum.Enum):
     PAUSED = "paused"
 
 
-_DOWN: Final = ProcessState.DOWN  # looking up an enum member costs 0.25 microseconds in Python 3.11
-_UP: Final = ProcessState.UP
-_PAUSED: Final = ProcessState.PAUSED
-
-
 class SimProgram(Protocol):
     """The code that a simulated process runs from boot to exit.
 
@@ -154,7 +149,7 @@ class SimNode:
         self.rng = world.stream(f"node {name}")
 
         # The state of the process and its past, which the checks read
-        self.state = _DOWN
+        self.state = ProcessState.DOWN
         self.incarnation = 0  # the number of boots so far
         self.booted_us = 0  # when the last incarnation began
         self.ended_us = 0  # when it ended
@@ -199,12 +194,12 @@ class SimNode:
 
     def boot(self) -> None:
         """Start the process with the files on the host's disk. Do nothing if it already exists."""
-        if self.state is not _DOWN:
+        if self.state is not ProcessState.DOWN:
             return
         self.host.powered = True
         self.incarnation += 1
         self.booted_us = self.world.now_us
-        self.state = _UP
+        self.state = ProcessState.UP
         self.fault_free_us = (
             recovered_us(self.fault_free_us, self.world.now_us) if self.incarnation > 1 else 0
         )
@@ -223,7 +218,7 @@ class SimNode:
 
     def is_same_process(self, incarnation: int) -> bool:
         """Return whether this incarnation of the process still exists."""
-        return incarnation == self.incarnation and self.state is not _DOWN
+        return incarnation == self.incarnation and self.state is not ProcessState.DOWN
 
     def report_defect(self, defect: Defect) -> None:
         """Pass on a defect that the program has logged, unless the scenario has caused it."""
@@ -235,7 +230,7 @@ class SimNode:
 
     def _cannot_start(self, error: Exception) -> None:
         """Report as a defect that the program rejects the files it wrote before a restart."""
-        self.state = _DOWN
+        self.state = ProcessState.DOWN
         self.end = "cannot start"
         self.ended_us = self.world.now_us
         self.exited_unexpectedly = True
@@ -248,7 +243,7 @@ class SimNode:
         ``how`` is the reason shown in the trace. ``on_purpose`` says that the scenario asked for
         it.
         """
-        if self.state is _DOWN:
+        if self.state is ProcessState.DOWN:
             return
         self._stop(how, on_purpose=on_purpose)
         for endpoint in list(self.host.endpoints):
@@ -257,7 +252,7 @@ class SimNode:
 
     def power_off(self) -> None:
         """Cut the host's power. Peers are not notified, and unsynced data may be lost."""
-        if self.state is not _DOWN:
+        if self.state is not ProcessState.DOWN:
             self._stop(POWER_OFF, on_purpose=True)
         for endpoint in list(self.host.endpoints):
             endpoint.vanish()
@@ -268,7 +263,7 @@ class SimNode:
 
     def erase(self) -> None:
         """Restore an empty disk and the initial configuration file, if the process is down."""
-        if self.state is _DOWN:
+        if self.state is ProcessState.DOWN:
             self._install()
 
     def _install(self) -> None:
@@ -290,11 +285,11 @@ class SimNode:
         self.end = how
         self.ended_us = self.world.now_us
         self.exited_unexpectedly = not on_purpose
-        if self.state is _PAUSED:
+        if self.state is ProcessState.PAUSED:
             self.resumed_us = self.ended_us
         self.slow_sync_end_us = 0
         self.record_fault()
-        self.state = _DOWN
+        self.state = ProcessState.DOWN
         self.trace.add(self.world.now_us, "down", self.name, how)
         self.program.ended()
         self.host.ports.clear()
@@ -304,16 +299,16 @@ class SimNode:
 
     def pause(self) -> None:
         """Suspend the process (SIGSTOP)."""
-        if self.state is _UP:
-            self.state = _PAUSED
+        if self.state is ProcessState.UP:
+            self.state = ProcessState.PAUSED
             self.paused_us = self.world.now_us
             self.record_fault()
             self.trace.add(self.world.now_us, "pause", self.name)
 
     def resume(self) -> None:
         """Continue a paused process (SIGCONT) and handle its queued events."""
-        if self.state is _PAUSED:
-            self.state = _UP
+        if self.state is ProcessState.PAUSED:
+            self.state = ProcessState.UP
             self.resumed_us = self.world.now_us
             recovery_us = recovered_us(self.fault_free_us, self.world.now_us)
             self.fault_free_us = max(recovery_us, self.slow_sync_end_us)
@@ -360,7 +355,7 @@ class SimNode:
 
     def received(self, endpoint: Endpoint, data: bytes) -> None:
         """Pass incoming data to the program, or queue it while the process cannot run."""
-        if self.state is _UP and not self._is_held:
+        if self.state is ProcessState.UP and not self._is_held:
             self._run_batch(self.program.received, endpoint, data)
         else:
             self._inbox.append(partial(self.program.received, endpoint, data))
@@ -381,12 +376,12 @@ class SimNode:
 
     def later(self, call: Callable[..., None], *args: Any) -> None:
         """Run ``call(*args)`` in a batch as soon as the process can run, unless it exits first."""
-        if self.state is _UP and not self._is_held:
+        if self.state is ProcessState.UP and not self._is_held:
             if not self.in_batch:
                 self._run_batch(call, *args)
                 return
             self.world.after(0, self._run_inbox)
-        if self.state is not _DOWN:
+        if self.state is not ProcessState.DOWN:
             self._inbox.append(partial(call, *args))
 
     def _run_batch(self, call: Callable[..., None], *args: Any) -> None:
@@ -417,7 +412,7 @@ class SimNode:
 
     def _run_inbox(self) -> None:
         """Handle all queued events in one event loop iteration."""
-        if self._is_held or self.state is not _UP:
+        if self._is_held or self.state is not ProcessState.UP:
             return
         inbox, self._inbox = self._inbox, []
         if self._cron_missed:
@@ -442,7 +437,7 @@ class SimNode:
     def _release_held(self, incarnation: int) -> None:
         if not self.is_same_process(incarnation):
             return
-        if self.state is _PAUSED or self._held_until_us > self.world.now_us:
+        if self.state is ProcessState.PAUSED or self._held_until_us > self.world.now_us:
             self.world.after(US_PER_MS, self._release_held, incarnation)
             return
         self._is_held = False
@@ -471,7 +466,7 @@ class SimNode:
         if not self.is_same_process(incarnation):
             return
         self.world.after(US_PER_S // self.program.hz, self._on_cron, incarnation)
-        if self.state is _PAUSED or self._is_held:
+        if self.state is ProcessState.PAUSED or self._is_held:
             self._cron_missed = True
         else:
             self._run_batch(self.program.cron)
@@ -484,7 +479,7 @@ class SimNode:
         Commands with the same ``connection`` name share a connection. ``on_reply`` is called with
         the reply, possibly at once. It is not called if the process or the connection ends first.
         """
-        if self.state is _DOWN:
+        if self.state is ProcessState.DOWN:
             return False
         self.later(self.program.command, argv, on_reply, connection)
         return True
@@ -496,9 +491,9 @@ class SimNode:
         caller simulates the waiting time.
         """
         found: list[Reply] = []
-        if self.state is _UP and not self._is_held and not self.in_batch:
+        if self.state is ProcessState.UP and not self._is_held and not self.in_batch:
             self._run_batch(self._take_requests, requests, found, connection)
-            if self.state is _UP and self._is_held:
+            if self.state is ProcessState.UP and self._is_held:
                 self.program.reply_now(connection)
         return found
 
@@ -523,7 +518,7 @@ class SimNode:
 
     def _can_reply(self) -> bool:
         is_free = self._held_until_us <= self.world.now_us + _SHORT_BLOCK_US
-        return self.state is _UP and is_free and not self.in_batch
+        return self.state is ProcessState.UP and is_free and not self.in_batch
 
 
 def _last_calls(error: BaseException | None) -> str:

@@ -19,7 +19,7 @@ Row = tuple[int, Sequence[float]]
 
 
 def _sum(numbers: Iterable[float]) -> float:
-    # The built-in ``sum`` rounds differently since Python 3.12, and a replica must get equal bits.
+    # The built-in ``sum`` compensates its rounding, but the result must have Redis' bits.
     return reduce(add, numbers, 0.0)
 
 

@@ -105,7 +105,6 @@ class SyncTransport(_Connection):
 class AsyncTransport(_Connection):
     """Replaces the streams of an asynchronous connection."""
 
-    yields: ClassVar[bool] = False
     _reader: Any
     _writer: Any
 
@@ -114,9 +113,7 @@ class AsyncTransport(_Connection):
         if node is None:
             await super()._connect()  # type: ignore[misc]
         else:
-            stream = MemoryStream(
-                self._open_channel(node), self._check_reachable, yields=self.yields
-            )
+            stream = MemoryStream(self._open_channel(node), self._check_reachable)
             self._reader = self._writer = stream
 
     async def can_read_destructive(self) -> bool:

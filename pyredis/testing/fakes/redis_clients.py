@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import sys
-
 # These come from their own modules, because a test may have patched ``redis.Redis``.
-from redis import VERSION
 from redis.asyncio.client import Redis as AsyncRedis
 from redis.asyncio.connection import Connection as AsyncConnection
 from redis.asyncio.connection import ConnectionPool as AsyncConnectionPool
@@ -35,9 +32,6 @@ class FakeAsyncRedisConnection(ToFakeServer, AsyncTransport, AsyncConnection):
     """A ``connection_class`` for any pool of ``redis.asyncio``; see ``FakeRedisConnection``."""
 
     library_error = ConnectionError
-    # Tests depend on whether a command lets other tasks run, in both directions. With fakeredis it
-    # does in these versions: the default socket timeout makes ``wait_for`` send in a new task.
-    yields = VERSION >= (8,) and sys.version_info < (3, 12)
 
 
 class FakeRedis(FakeClient, Redis):

@@ -10,9 +10,9 @@ import asyncio
 import contextlib
 import errno
 import time
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Iterable
 from time import sleep
-from types import BuiltinFunctionType, coroutine
+from types import BuiltinFunctionType
 from typing import TYPE_CHECKING, Any
 
 from pyredis.base.system.sockets import error_text
@@ -116,15 +116,8 @@ class MemorySocket(_Transport):
 class MemoryStream(_Transport):
     """Both the ``StreamReader`` and the ``StreamWriter`` of an asynchronous connection.
 
-    It belongs to no event loop, so one client can be used in several. With ``yields``, each request
-    lets other tasks run before its reply is read, as a round trip over a network does.
+    It belongs to no event loop, so one client can be used in several.
     """
-
-    def __init__(
-        self, channel: Channel, check_reachable: Callable[[], None], *, yields: bool
-    ) -> None:
-        super().__init__(channel, check_reachable)
-        self._yields = yields
 
     @property
     def transport(self) -> MemoryStream:
@@ -146,9 +139,7 @@ class MemoryStream(_Transport):
         self._send(b"".join(chunks))
 
     async def drain(self) -> None:
-        """Let other tasks run once, if this stream yields."""
-        if self._yields:
-            await _yield_once()
+        """Do nothing. As with fakeredis, a request lets no other task run."""
 
     def is_closing(self) -> bool:
         """Return whether the connection is closed."""
@@ -237,12 +228,6 @@ class _Alarm:
     def _complete(self) -> None:
         if not self.future.done():
             self.future.set_result(None)
-
-
-@coroutine
-def _yield_once() -> Generator[None, None, None]:
-    """Do what ``asyncio.sleep(0)`` does. Tests often patch that function, and count its calls."""
-    yield
 
 
 def _split(address: str) -> tuple[str, int]:
