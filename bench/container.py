@@ -100,7 +100,7 @@ def unshared_kb(pid: int) -> int:
         pages = Path(f"/proc/{pid}/smaps_rollup").read_text()
         status = Path(f"/proc/{pid}/status").read_text()
         return parse_status(pages, "Private_Dirty") + parse_status(status, "VmPTE")
-    except (FileNotFoundError, ProcessLookupError, KeyError):
+    except FileNotFoundError, ProcessLookupError, KeyError:
         return 0
 
 

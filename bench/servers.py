@@ -30,7 +30,7 @@ class Target:
     command: tuple[str, ...]
 
     @classmethod
-    def parse(cls, name: str, text: str) -> "Target":
+    def parse(cls, name: str, text: str) -> Target:
         """Return the target for a shell-like command line; ValueError without a {port}."""
         if "{port}" not in text:
             raise ValueError(f"the command of {name} needs a {{port}}: {text}")

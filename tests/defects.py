@@ -35,7 +35,7 @@ def forbidding_defects() -> Iterator[None]:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None]:
     is_exempt = item.get_closest_marker("plants_defect") or item.get_closest_marker("slow")
     if is_exempt or item.nodeid.startswith(BUILT_ON_THE_SERVER):
         return (yield)

@@ -13,15 +13,13 @@ Times are on the monotonic clock, and None if the event has not happened.
 from __future__ import annotations
 
 from enum import Enum
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from pyredis.cluster.model.bus import Link
     from pyredis.cluster.model.messages import Header, PingExtension
-
-T = TypeVar("T")
 
 
 class Health(Enum):
@@ -145,7 +143,7 @@ class KnownNode(Peer):
         """Return whether the node claims any of ``slots`` with a larger config epoch."""
         return self.config_epoch > config_epoch and bool(self.claimed & slots)
 
-    def render_slots(self, render: Callable[[int], T]) -> T:
+    def render_slots[T](self, render: Callable[[int], T]) -> T:
         """Return ``render(self.slots)``, which is computed again only after the slots change."""
         cached = self._rendered.get(render)
         if cached is None or cached[0] != self.slots:

@@ -206,7 +206,7 @@ def subscription(site: Site, fixed: bool) -> None:
             connection.can_read()  # raises if the connection is closed
             if hears():
                 return
-        except (redis.ConnectionError, redis.TimeoutError):
+        except redis.ConnectionError, redis.TimeoutError:
             connection.disconnect()
             connection.connect()
             if fixed:

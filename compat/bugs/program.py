@@ -7,12 +7,10 @@ import contextlib
 import importlib
 import inspect
 from collections.abc import Callable, Iterator
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from redis.backoff import ConstantBackoff
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 SINGLE: Final = ("server", "shared", "fake", "sentinel", "cluster")
 """The fixtures for a program that needs only one server. Its keys must have the tag ``{t}``."""
@@ -157,7 +155,7 @@ class Program(NamedTuple):
                 self.function(site, fixed)
 
 
-def program(
+def program[F: Callable[..., Any]](
     into: list[Program], fixtures: tuple[str, ...] = SINGLE, is_race: bool = False
 ) -> Callable[[F], F]:
     """Return a decorator that adds a function to a list of programs."""

@@ -46,7 +46,7 @@ def _do_round(client: Any) -> int:
                 found = sum(client.exists(key) for key in KEYS)
             for key in KEYS:
                 client.set(key, "written")
-        except (redis.RedisError, redis.exceptions.RedisClusterException):
+        except redis.RedisError, redis.exceptions.RedisClusterException:
             if time.monotonic() > deadline_s:
                 raise
             time.sleep(_RETRY_S)

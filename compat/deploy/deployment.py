@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from redis import RedisError
 
@@ -116,11 +116,8 @@ class Service(Server):
         """Run the stop hooks, send SIGTERM, and wait. Raises Failed unless the exit is clean."""
 
 
-S = TypeVar("S", bound=Server)
-
-
 @dataclass
-class Deployment(Generic[S]):
+class Deployment[S: Server]:
     """The pyredis servers of one deployment. ``nodes[0]`` is a primary at first."""
 
     nodes: list[S]

@@ -253,7 +253,7 @@ class DifferentialTester:
             explained_before = self.explained.total()
             try:
                 self._expect_replies(follower, wire, client, argv, chunk, queue)
-            except (Difference, _EndSequence):
+            except Difference, _EndSequence:
                 self.unequal += sum(each is not STAND_IN for each in commands[at:])
                 raise
             self.unequal += self.explained.total() > explained_before

@@ -62,7 +62,7 @@ def _canonical(value: Any) -> str:
         return repr(sorted(map(_canonical, value)))  # the reducer TOLIST promises no order
     try:
         return f"{round(float(value), 6):z.5g}"
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return repr(value)
 
 

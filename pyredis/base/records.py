@@ -1,13 +1,11 @@
 """Classes that only hold fields, and that every server defines at its start."""
 
 from dataclasses import dataclass, field
-from typing import TypeVar, dataclass_transform
-
-_T = TypeVar("_T")
+from typing import dataclass_transform
 
 
 @dataclass_transform(eq_default=False, field_specifiers=(field,))
-def holder(cls: type[_T]) -> type[_T]:
+def holder[T](cls: type[T]) -> type[T]:
     """Make a dataclass with slots and ``__init__``, whose instances are compared by identity.
 
     ``dataclass`` compiles each method from source text at import. Leaving out ``__eq__`` and

@@ -1,7 +1,7 @@
 """``Cache`` and ``AsyncCache``: the blocking and the asyncio interface to the patterns."""
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Self, TypeVar, Unpack, overload
+from typing import Any, Self, Unpack, overload
 
 import redis.asyncio
 
@@ -10,7 +10,6 @@ from pyredis.caching.reading import BulkLoader, Loader, Reading
 from pyredis.caching.steps import TaskDriver, ThreadDriver
 from pyredis.caching.writing import Writer, Writing
 
-T = TypeVar("T")
 QueueWriter = Callable[[str, Any, int], Any]
 ErrorHandler = Callable[[str, Any, Exception], Any]
 
@@ -22,7 +21,7 @@ class Cache(Reading[ThreadDriver], Writing[ThreadDriver]):
     _package = redis
 
     @overload
-    def get(self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
+    def get[T](self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
 
     @overload
     def get(self, key: str, *, default: Any = None) -> Any: ...
@@ -229,12 +228,12 @@ class AsyncCache(Reading[TaskDriver], Writing[TaskDriver]):
     _package = redis.asyncio
 
     @overload
-    async def get(
+    async def get[T](
         self, key: str, loader: Callable[[], Awaitable[T]], **options: Unpack[Options]
     ) -> T: ...
 
     @overload
-    async def get(self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
+    async def get[T](self, key: str, loader: Callable[[], T], **options: Unpack[Options]) -> T: ...
 
     @overload
     async def get(self, key: str, *, default: Any = None) -> Any: ...

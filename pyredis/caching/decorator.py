@@ -4,30 +4,24 @@ import functools
 import inspect
 import types
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, ParamSpec, Protocol, TypeVar, Unpack, cast
+from typing import Any, Protocol, Unpack, cast
 
 from pyredis.caching.arguments import Keys, class_name
 from pyredis.caching.cache import AsyncCache, Cache
 from pyredis.caching.policy import Options, UntaggedOptions, override
 from pyredis.caching.steps import Interruption, Steps
 
-P = ParamSpec("P")
-R = TypeVar("R")
-R_co = TypeVar("R_co", covariant=True)
-
 
 class _ChangedArguments(BaseException):
     """Interrupts a load, and unlike an error is neither shared nor replaced by a stale value."""
 
 
-class CachedFunction(Protocol[P, R_co]):
+class CachedFunction[**P, R](Protocol):
     """A function under ``cached``."""
 
-    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co: ...
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
-    def __get__(
-        self, instance: object, owner: type | None = None
-    ) -> "CachedFunction[..., R_co]": ...
+    def __get__(self, instance: object, owner: type | None = None) -> CachedFunction[..., R]: ...
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the cache key of a call.
@@ -60,7 +54,7 @@ class CachedFunction(Protocol[P, R_co]):
         """
 
 
-def cached(
+def cached[**P, R](
     cache: Cache | AsyncCache,
     *,
     name: str | None = None,

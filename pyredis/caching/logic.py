@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from datetime import timedelta
 from functools import partial
 from types import ModuleType
-from typing import Any, Generic, TypeVar, Unpack
+from typing import Any, Unpack
 
 from pyredis.caching import scripts, values
 from pyredis.caching.arguments import DefaultNames
@@ -33,14 +33,12 @@ from pyredis.caching.tags import Tags
 from pyredis.caching.tier import LocalTier
 from pyredis.caching.write_queue import WriteQueue
 
-D = TypeVar("D", bound=Driver)
-
 _RESERVED = "{#"  # begins the library's own keys within a namespace
 _HUNG_S = 600  # seconds after which a loader no longer keeps others from loading
 _FOREIGN_LOGGED_MAX = 1000  # keys
 
 
-class Logic(Generic[D]):
+class Logic[D: Driver]:
     """The state of a ``Cache`` or an ``AsyncCache``, and the leases of its callers."""
 
     _new_driver: Callable[[], D]

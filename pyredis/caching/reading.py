@@ -14,17 +14,17 @@ from typing import Any
 from pyredis.caching import scripts
 from pyredis.caching.backend import NotSentError
 from pyredis.caching.errors import OverloadError, SerializationError, UnavailableError
-from pyredis.caching.logic import D, Logic
+from pyredis.caching.logic import Logic
 from pyredis.caching.policy import Lifetimes, Options, milliseconds
 from pyredis.caching.request import Request, Verdict, callers
-from pyredis.caching.steps import INTERRUPTIONS, POLL, Steps, log
+from pyredis.caching.steps import INTERRUPTIONS, POLL, Driver, Steps, log
 
 Loader = Callable[[], Any]
 BulkLoader = Callable[[list[str]], Any]
 _Load = Callable[[list[str]], Steps[Mapping[str, Any]]]  # either of them, as steps
 
 
-class Reading(Logic[D]):
+class Reading[D: Driver](Logic[D]):
     """The methods of a cache that return values."""
 
     # One key

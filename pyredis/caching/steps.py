@@ -17,10 +17,9 @@ import time
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
-T = TypeVar("T")
-Steps = Generator[Callable[[], Any], Any, T]
+type Steps[T] = Generator[Callable[[], Any], Any, T]
 
 
 log = logging.getLogger("pyredis.caching")
@@ -129,7 +128,7 @@ class ThreadDriver:
         self._idle: list[queue.SimpleQueue[Any]] = []  # the inboxes of the threads of ``start``
         self._lock = threading.Lock()
 
-    def run(self, steps: Steps[T]) -> T:
+    def run[T](self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Callable[[], Any]] = steps.send
         outcome = None
         stop: StopIteration | None = None
@@ -215,7 +214,7 @@ class TaskDriver:
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def run(self, steps: Steps[T]) -> T:
+    async def run[T](self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Callable[[], Any]] = steps.send
         outcome = None
         while True:

@@ -23,7 +23,7 @@ def _names(recorded: bytes) -> list[str]:
     """Return the tags of an entry; none if the field is damaged, which then is not current."""
     try:
         return [tag.encode().decode() for tag in json.loads(recorded)]  # only valid text
-    except (ValueError, TypeError, AttributeError, RecursionError):
+    except ValueError, TypeError, AttributeError, RecursionError:
         return []
 
 

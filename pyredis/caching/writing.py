@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from pyredis.caching import scripts
 from pyredis.caching.errors import UnavailableError
-from pyredis.caching.logic import D, Logic
+from pyredis.caching.logic import Logic
 from pyredis.caching.policy import Options, check_number, check_writer, milliseconds, override
 from pyredis.caching.request import Request
-from pyredis.caching.steps import FAILURES, Steps
+from pyredis.caching.steps import FAILURES, Driver, Steps
 
 Writer = Callable[[str, Any], Any]
 
@@ -30,7 +30,7 @@ DELETED: Final = _Deleted()
 _WRITTEN = -1  # the cost of a value that no loader produced
 
 
-class Writing(Logic[D]):
+class Writing[D: Driver](Logic[D]):
     """The methods of a cache that change values."""
 
     def _invalidate(self, key: str) -> Steps[bool]:

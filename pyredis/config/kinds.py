@@ -15,13 +15,11 @@ directives saturate on overflow, allow a sign, and treat the empty string as zer
 
 import re
 from collections.abc import Callable, Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from pyredis.protocol.doubles import parse_double
 from pyredis.protocol.integers import parse_saturating
 from pyredis.protocol.quoting import parse_memory, quote
-
-T = TypeVar("T")
 
 INT_MIN = -(1 << 31)
 INT_MAX = (1 << 31) - 1
@@ -67,7 +65,7 @@ def _lenient(word: str) -> int | None:
     return parse_saturating(encode(word)) if word else 0
 
 
-class Kind(Generic[T]):
+class Kind[T]:
     """The base class of directive value types, which parse and format values of type `T`."""
 
     several_words = False

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Iterable
-from typing import Final, Literal, NoReturn, TypeAlias, TypedDict
+from typing import Final, Literal, NoReturn, TypedDict
 
 from pyredis.course.captions import Caption, parse_code, parse_moment, parse_subjects
 from pyredis.course.frames import parse_checks
@@ -136,7 +136,7 @@ class Reading(TypedDict):
     docs: list[Reference]
 
 
-Block: TypeAlias = Text | Listing | Prediction | Watch | Task | Comparison | Reading
+type Block = Text | Listing | Prediction | Watch | Task | Comparison | Reading
 
 
 class Document(TypedDict):

@@ -14,7 +14,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping
-from typing import Any, Final, NamedTuple, TypeAlias, TypedDict
+from typing import Any, Final, NamedTuple, TypedDict
 
 from pyredis.course.events import name_of, show_value
 from pyredis.lab.history.picture import Bar
@@ -24,7 +24,7 @@ from pyredis.lab.scenario.vocabulary import OPERATORS, Operator
 from pyredis.lab.story.format import Outage, State, Story
 from pyredis.lab.story.queries import is_raft_member, states_at
 
-Frame: TypeAlias = dict[str, object]
+type Frame = dict[str, object]
 
 _NODE_FACT: Final = re.compile(r"[\w-]+\.(?P<key>\w+)(\.\S+)?")
 # The facts that are computed here, in addition to the keys of a state.

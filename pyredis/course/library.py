@@ -11,12 +11,12 @@ import os
 import re
 from importlib.resources import files
 from pathlib import Path
-from typing import Literal, TypeAlias, TypedDict
+from typing import Literal, TypedDict
 
 from pyredis.base.system.text import files_in, has_suffix, read_text
 from pyredis.course.document import CourseError, Document, parse_document
 
-Kind: TypeAlias = Literal["lesson", "pitfall"]
+type Kind = Literal["lesson", "pitfall"]
 
 
 class Code(TypedDict):

@@ -21,7 +21,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from enum import IntEnum
 from operator import itemgetter
-from typing import TYPE_CHECKING, Generic, TypeVar
+from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.machine import LinkUser
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from pyredis.protocol.resp import Error
     from pyredis.protocol.specs.registry import Entry
 
-T = TypeVar("T")
 Job = Callable[[], object]
 
 _position = itemgetter(0)
@@ -56,7 +55,7 @@ class BeforeReplyOrder(IntEnum):
     CONFIG = 4  # write the configuration file, once for the batch
 
 
-class OrderedHook(Generic[T]):
+class OrderedHook[T]:
     """A collection of callbacks sorted by position, exposed as the tuple ``callbacks``.
 
     A change replaces the tuple, so it does not affect an iteration in progress.

@@ -11,11 +11,9 @@ import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from pyredis.base.printing import escaped
-
-T = TypeVar("T")
 
 _UNLIMITED_WIDTH: Final = 100_000
 _REFRESH_S: Final = 0.1
@@ -41,7 +39,7 @@ def print_table(
         print(line.rstrip())
 
 
-def track(items: Iterable[T], total: int, title: str) -> Iterator[T]:
+def track[T](items: Iterable[T], total: int, title: str) -> Iterator[T]:
     """Yield ``items``, and show a progress bar meanwhile if standard error is a terminal."""
     if not sys.stderr.isatty():
         yield from items

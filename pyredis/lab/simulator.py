@@ -6,7 +6,7 @@ import contextlib
 import gc
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.cluster.kind import CLUSTERS
@@ -18,8 +18,6 @@ from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.vocabulary import Deployment
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.world.trace import Trace
-
-T = TypeVar("T")
 
 _BATCH: Final = 20  # the most seeds that a worker process gets at once
 KINDS: Final[dict[Deployment, DeploymentKind]] = {
@@ -72,7 +70,7 @@ class Runner(NamedTuple):
         return map_seeds(partial(self.run, scenario), seeds, jobs)
 
 
-def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> Iterator[T]:
+def map_seeds[T](function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> Iterator[T]:
     """Yield ``function(seed)`` for each seed, in order. Several ``jobs`` run in processes."""
     if jobs == 1:
         yield from map(function, seeds)
@@ -86,7 +84,7 @@ def map_seeds(function: Callable[[int], T], seeds: Sequence[int], jobs: int) -> 
         pool, others = ProcessPoolExecutor(jobs), set(active_children())
         try:
             results = pool.map(function, seeds, chunksize=min(_BATCH, len(seeds) // jobs + 1))
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             # A pool that cannot start a process or its thread would wait for its workers for ever.
             for worker in set(active_children()) - others:
                 worker.kill()

@@ -40,7 +40,7 @@ def resolve(host: str) -> list[str]:
     """Return the IP addresses of a host, the preferred one first; none if the name is unknown."""
     try:
         answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return []
     return list(dict.fromkeys(str(address[0]) for *_, address in answers))
 

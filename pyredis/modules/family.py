@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final, Protocol
 
-from pyredis.data.datatypes.base import V
 from pyredis.data.datatypes.module_type import ModuleType
 from pyredis.persistence.rdb.payload import dump
 from pyredis.protocol.resp import Error, Reply, Simple, encode_command
 from pyredis.protocol.specs.families import wire_name
-from pyredis.protocol.specs.registry import CommandGroup, H, KeySpec, first
+from pyredis.protocol.specs.registry import CommandGroup, Handler, KeySpec, first
 
 _READ: Final = first("RO access")
 _WRITE: Final = first("RW access update")
@@ -19,7 +18,7 @@ _WRITE: Final = first("RW access update")
 class Decorator(Protocol):
     """Records the spec of a handler, and returns the handler unchanged."""
 
-    def __call__(self, handler: H, /) -> H: ...
+    def __call__[H: Handler](self, handler: H, /) -> H: ...
 
 
 def arity_error(name: str) -> Error:
@@ -93,7 +92,7 @@ class FamilyCommands(CommandGroup):
         )
 
 
-class OpaqueType(ModuleType[V]):
+class OpaqueType[V](ModuleType[V]):
     """A type whose state cannot be rebuilt with its own commands."""
 
     def commands(self, key: bytes, value: V) -> Iterator[bytes]:

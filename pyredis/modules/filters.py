@@ -9,7 +9,7 @@ from __future__ import annotations
 import struct
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from pyredis.commands.args import INT64_MAX, integer_in
 from pyredis.data.codec.module_data import require
@@ -73,10 +73,7 @@ class Filter(ABC):
         return self.table_bytes + OBJECT_BYTES * (1 + len(self.tables))
 
 
-F = TypeVar("F", bound=Filter)
-
-
-class FilterType(OpaqueType[F]):
+class FilterType[F: Filter](OpaqueType[F]):
     """The generic operations of a filter."""
 
     def length(self, value: F) -> int:
@@ -91,7 +88,7 @@ class FilterType(OpaqueType[F]):
         return value.memory_bytes
 
 
-def existing(ctx: Context, key: bytes, kind: type[F]) -> F:
+def existing[F: Filter](ctx: Context, key: bytes, kind: type[F]) -> F:
     """Look up a filter for reading. Raises Error if there is none."""
     value = ctx.db.read_as(key, kind)
     if value is None:

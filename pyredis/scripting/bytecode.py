@@ -116,7 +116,7 @@ def adapted(dump: bytes, may_continue: Callable[[], bool] = lambda: True) -> byt
         raise ValueError("not a chunk of this Lua version")
     try:
         return _Rewriter(dump, may_continue).chunk()
-    except (StructError, LookupError, OverflowError, ValueError):
+    except StructError, LookupError, OverflowError, ValueError:
         raise ValueError("not a chunk of this Lua version") from None
 
 

@@ -199,6 +199,6 @@ def _texts(records: bytes) -> list[bytes]:
             if opcode != FUNCTION:
                 raise Error("ERR given type is not a function")
             texts.append(source.string())
-    except (Truncated, ValueError):
+    except Truncated, ValueError:
         raise Error("ERR Failed loading library data") from None
     return texts

@@ -21,7 +21,7 @@ from __future__ import annotations
 import functools
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from pyredis.base.version import REDIS_VERSION
 from pyredis.commands.table import command_table
@@ -37,8 +37,6 @@ from pyredis.protocol.specs.families import why_not_loaded
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Children, Clock, Disk, Rng
     from pyredis.protocol.specs.registry import Table
-
-N = TypeVar("N", bound=Node, covariant=True)
 
 
 class StartError(Exception):
@@ -60,7 +58,7 @@ class Ports:
     random_bytes: Callable[[int], bytes] | None = None  # for secrets; by default from ``rng``
 
 
-class NodeKind(Generic[N]):
+class NodeKind[N: Node]:
     """A kind of server: its default settings, its commands and its components."""
 
     mode: ClassVar[ServerMode] = "standalone"
@@ -106,7 +104,7 @@ def connect_storage(node: DataNode, ports: Ports) -> None:
         )
 
 
-def build_node(kind: NodeKind[N], config: Config, ports: Ports) -> N:
+def build_node[N: Node](kind: NodeKind[N], config: Config, ports: Ports) -> N:
     """Return a node that has its users and its role, but has loaded no data and opened no link.
 
     Raises StartError.

@@ -272,7 +272,7 @@ def milliseconds(duration: timedelta | float, units: dict[str, float]) -> int:
         if not isinstance(duration, timedelta):
             duration = timedelta(seconds=duration)
         total_s = (duration + timedelta(**units)).total_seconds()
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise UsageError(
             "A duration is a timedelta, or numbers of weeks, days, hours, minutes, seconds or "
             "milliseconds."

@@ -79,7 +79,7 @@ def parse_version(version: Version) -> tuple[int, ...]:
     try:
         parts = version if isinstance(version, tuple) else str(version).split(".")
         return (int(parts[0]), *map(int, parts[1:]))
-    except (ValueError, TypeError, IndexError):
+    except ValueError, TypeError, IndexError:
         raise UsageError(f"A version looks like 7, '7.4' or (7, 4), not {version!r}.") from None
 
 

@@ -194,7 +194,7 @@ class Listener:
                 self._wakes_ms = runtime.clock.monotonic_ms() + round(idle_s * 1000)
             try:
                 events = self._selector.select(idle_s)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 events = []  # select(2) fails if another thread closes one of its sockets
 
     def _stand_by(self) -> None:

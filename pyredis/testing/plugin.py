@@ -10,7 +10,7 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections.abc import Callable, Generator, Iterator
-from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import pytest
 
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from pyredis.testing.external import DataPolicy
     from pyredis.testing.session.parent import SessionServer
 
-T = TypeVar("T")
 
 _REPORTED_COMMANDS: Final = 20
 _REPORTED_LINES: Final = 40
@@ -147,7 +146,7 @@ def pytest_sessionstart(session: pytest.Session) -> None:
     flush = config.getoption("pyredis_flush")
     try:
         config.getini("pyredis_reset")
-    except (ValueError, TypeError, pytest.UsageError):  # the class depends on pytest's version
+    except ValueError, TypeError, pytest.UsageError:  # the class depends on pytest's version
         raise pytest.UsageError("pyredis_reset must be true or false.") from None
     if url is None:
         _refuse_fixed_address_with_xdist(config)
@@ -233,7 +232,7 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     """Fail a test whose fault never fired, and add the servers' records to a failure's report."""
     has_ended = "_pyredis_is_running" not in vars(item) and (call.when != "setup" or call.excinfo)
     if has_ended and (UNCHECKED or current.cleanups or current.actions):
@@ -481,7 +480,7 @@ def _external() -> Any:
     return load("pyredis.testing.external")
 
 
-def _create(kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest) -> T:
+def _create[T](kind: Callable[..., T], fixture: str, request: pytest.FixtureRequest) -> T:
     """Call ``kind`` with the options of all ``pyredis`` markers. The closest marker wins.
 
     An option of other fixtures is left out if the test uses one of them, or if it is set for a
@@ -526,7 +525,7 @@ def _fixtures_that_take(option: str) -> tuple[str, ...]:
     return ()
 
 
-def _without_traceback(create: Callable[[], T]) -> T:
+def _without_traceback[T](create: Callable[[], T]) -> T:
     """Return ``create()``, and report bad use as one sentence without a traceback."""
     try:
         return create()

@@ -80,7 +80,7 @@ def _git(*arguments: str) -> str:
     """Return the output of a Git command in this checkout; "" if that fails."""
     try:
         done = subprocess.run(["git", *arguments], cwd=ROOT, capture_output=True, check=True)
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return ""
     return done.stdout.decode(errors="replace")
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Iterable
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.connection import acl, clients, connection, pubsub, tracking
@@ -32,7 +32,6 @@ from pyredis.sentinel.server.service import SentinelContext, Service
 
 command = CommandGroup("sentinel")
 
-_Handler = TypeVar("_Handler", bound=Callable[..., Any])
 _LOOKUP_POLL_MS: Final = 10
 _LOOKUP_WAIT_MS: Final = 250  # for a Sentinel's request, behind which its PINGs wait, too
 _ABOUT_DATA: Final = ("CLIENT NO-TOUCH", "CLIENT CAPA", "CLIENT IMPORT-SOURCE")
@@ -61,9 +60,9 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
     return table
 
 
-def subcommand(
+def subcommand[Handler: Callable[..., Any]](
     name: str, arity: int, since: str, usage: str = "", counted: str = "", **more: Any
-) -> Callable[[_Handler], _Handler]:
+) -> Callable[[Handler], Handler]:
     """Return the decorator that registers an administrative subcommand of SENTINEL.
 
     ``counted`` names what its time is proportional to, if that is not constant.

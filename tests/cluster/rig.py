@@ -5,7 +5,7 @@ A test changes one fact, calls one rule, and looks at what the rule has sent, or
 
 from __future__ import annotations
 
-from typing import Any, TypeVar
+from typing import Any
 
 from pyredis.base.interfaces.machine import Send
 from pyredis.base.timers import NEVER
@@ -44,7 +44,6 @@ NODE_IDS = {
     "replica_a2": "s" * 40,
     "replica_b": "t" * 40,
 }
-E = TypeVar("E", bound=Extension)
 
 
 class Rig:
@@ -122,7 +121,7 @@ class Rig:
         cluster.rules_are_due = cluster.must_sync = False
         cluster.save_at_ms = NEVER
 
-    def extension(self, kind: type[E]) -> E:
+    def extension[E: Extension](self, kind: type[E]) -> E:
         """Return the extension of this class."""
         return next(each for each in self.cluster.extensions if isinstance(each, kind))
 

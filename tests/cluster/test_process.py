@@ -132,7 +132,7 @@ class Writer:
             try:
                 self.client.set(key, self.count)
                 self.written[key] = self.count
-            except (redis.RedisError, OSError):
+            except redis.RedisError, OSError:
                 self.written.pop(key, None)  # may have been written or not
                 self.errors += 1
                 self._ends.wait(0.02)

@@ -29,7 +29,7 @@ def test_redis_py_follows_the_leader_and_loses_nothing() -> None:
         def is_written() -> bool:
             try:
                 return client.set("after", 1)
-            except (redis.ConnectionError, redis.ReadOnlyError):
+            except redis.ConnectionError, redis.ReadOnlyError:
                 return False
 
         for number in range(100):

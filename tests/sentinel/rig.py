@@ -6,7 +6,7 @@ A test changes one fact, calls one rule, and looks at what the rule has sent, pu
 from __future__ import annotations
 
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from pyredis.base.interfaces.machine import Decision
 from pyredis.protocol.requests import RequestReader
@@ -18,8 +18,6 @@ from pyredis.sentinel.model.links import OnReply
 from pyredis.sentinel.model.votes import Vote
 from pyredis.sentinel.rules import election, failover
 from tests.sentinel.world import World
-
-E = TypeVar("E")
 
 # The settings of the rig's group, and the periods of Redis.
 DOWN_AFTER_MS = 1000
@@ -61,7 +59,7 @@ class Rig:
             member.hello_due_ms = self.now + HELLO_PERIOD_MS
         self.clear()
 
-    def extension(self, kind: type[E]) -> E:
+    def extension[E](self, kind: type[E]) -> E:
         """Return the group's extension of that class."""
         return next(each for each in self.group.extensions.active if isinstance(each, kind))
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -16,10 +16,8 @@ from pyredis.sentinel.rules import detection, election
 from tests.sentinel.rig import DESYNC_MS, ELECTION_TIMEOUT_MS, Rig, reach
 from tests.sentinel.world import NAME, ready
 
-E = TypeVar("E")
 
-
-def only(kind: type[E], decisions: list[Decision]) -> E:
+def only[E](kind: type[E], decisions: list[Decision]) -> E:
     """Return the single recorded event of the given type."""
     (event,) = [each for each in decisions if isinstance(each, kind)]
     return event

@@ -38,7 +38,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from pyredis.base.log_levels import LogLevel
 
@@ -154,10 +154,7 @@ class Log(NamedTuple):
     text: str
 
 
-Content = TypeVar("Content")
-
-
-class Persist(NamedTuple, Generic[Content]):
+class Persist[Content](NamedTuple):
     """Action: replace the state in the state machine's file with ``content``, now.
 
     With ``is_synced`` the write must survive a power failure; without, only a crash of the process.

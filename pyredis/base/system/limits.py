@@ -125,7 +125,7 @@ def limit_self(cpu_s: int, memory_mb: int) -> Restrictions:
         def try_limit(kind: int, soft: int, hard: int) -> bool:
             try:
                 resource.setrlimit(kind, (soft, hard))
-            except (ValueError, OSError, OverflowError):
+            except ValueError, OSError, OverflowError:
                 return False
             return True
 

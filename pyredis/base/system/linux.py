@@ -98,7 +98,7 @@ def set_title(text: str) -> None:
             fields = file.read().rpartition(b")")[2].split()
         start, end = int(fields[_ARG_START]), int(fields[_ARG_END])
         libc = ctypes.CDLL(None)
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         return
     size = end - start
     if start and size > 0:

@@ -100,7 +100,7 @@ if sys.platform != "win32":
                 try:
                     command = ["ps", "-o", "rss=", "-p", str(os.getpid())]
                     self._bytes = 1024 * int(subprocess.check_output(command))
-                except (OSError, ValueError, subprocess.SubprocessError):
+                except OSError, ValueError, subprocess.SubprocessError:
                     peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
                     self._bytes = peak if sys.platform == "darwin" else peak * 1024
                 now_s = time.monotonic()

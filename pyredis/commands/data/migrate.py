@@ -155,7 +155,7 @@ def _send_requests(
         connection = ctx.engine.host.dial(name, number, timeout_ms, tls=ctx.config.tls_cluster)
     except LookupError:
         raise Error("IOERR error or timeout connecting to the client") from None
-    except (OSError, OverflowError):
+    except OSError, OverflowError:
         raise Error("IOERR error or timeout writing to target instance") from None
     try:
         connection.send(b"".join(map(encode_command, requests)))

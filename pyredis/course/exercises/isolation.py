@@ -19,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from pyredis.base.system import limits as system_limits
 from pyredis.base.system.interpreter import child_module_path, python_command
@@ -27,8 +27,6 @@ from pyredis.base.system.pipes import open_pipes
 from pyredis.base.system.processes import spawn
 from pyredis.course.exercises import submission
 from pyredis.course.exercises.submission import Answer, SubmissionError
-
-T = TypeVar("T")
 
 _REPLY_MAX: Final = 1 << 21  # bytes
 _VARIABLES: Final = ("SYSTEMROOT", "LD_LIBRARY_PATH")  # some interpreters need them to start
@@ -110,7 +108,7 @@ class IsolatedModule:
             raise self._ended()
         try:
             number, status, value = submission.from_json(json.loads(line))
-        except (ValueError, TypeError, RecursionError):
+        except ValueError, TypeError, RecursionError:
             raise self._interference() from None
         if number == self._number and status == "ok" and isinstance(value, list | tuple):
             return value
@@ -173,7 +171,7 @@ def isolated(
             yield module
 
 
-def limited_steps(work: Callable[[], Iterator[T]], limits: Limits) -> Iterator[T]:
+def limited_steps[T](work: Callable[[], Iterator[T]], limits: Limits) -> Iterator[T]:
     """Yield the items of ``work()`` from a child process, and raise its exceptions.
 
     This is for the grader's own code, which is trusted and can be pickled. Each item may take the

@@ -8,7 +8,7 @@ import os
 import tomllib
 from pathlib import Path
 from types import UnionType
-from typing import Any, Final, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Final, get_args, get_origin, get_type_hints
 
 from pyredis.base.system.text import files_in, has_suffix, read_text
 from pyredis.course.exercises.algorithms.failover.exercise import OwnMonitor
@@ -24,8 +24,6 @@ from pyredis.course.exercises.model import (
     require,
 )
 from pyredis.lab.scenario.model import ScenarioError
-
-T = TypeVar("T")
 
 CATALOG: Final = Path(__file__).parent / "catalog"
 COURSE_VARIABLE: Final = "PYREDIS_COURSE"
@@ -48,7 +46,7 @@ def parse_exercise(text: str, name: str) -> Exercise:
     return _build(KINDS[kind], {**table, "name": name})
 
 
-def _build(cls: type[T], table: dict[str, Any]) -> T:
+def _build[T](cls: type[T], table: dict[str, Any]) -> T:
     """Create a dataclass from a TOML table, checking its keys and their types."""
     hints = get_type_hints(cls)
     fields = {each.name: each for each in dataclasses.fields(cls)}  # type: ignore[arg-type]

@@ -233,7 +233,7 @@ def _read_table(path: Path, function: str) -> list[Any]:
         problem = "it was recorded for other arguments"
     except OSError as error:
         problem = str(error.strerror)
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         problem = "it is no table of results"
     raise ExerciseError(f"cannot use {path}: {problem} ('pyredis lab grade --specify' writes it)")
 

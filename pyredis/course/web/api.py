@@ -150,7 +150,7 @@ class _Grades:
 
     def __init__(self, load: Loader) -> None:
         self._load = load
-        self._unfinished: dict[tuple[str, str], Generator[Json, None, None]] = {}
+        self._unfinished: dict[tuple[str, str], Generator[Json]] = {}
 
     def advance(self, request: Json) -> Json:
         """Run the next scenario for a submission, and return the state of its grade."""
@@ -163,7 +163,7 @@ class _Grades:
             self._unfinished.pop(abandoned).close()
         return response
 
-    def _steps(self, name: str, text: str) -> Generator[Json, None, None]:
+    def _steps(self, name: str, text: str) -> Generator[Json]:
         warnings: list[str] = []
 
         @contextmanager

@@ -11,14 +11,12 @@ conversion and rejects it, and so does this module.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from pyredis.data.codec import listpack
 from pyredis.data.codec.encoding import Source
 from pyredis.data.codec.legacy import decode_ziplist
 from pyredis.data.codec.repeated import NO_DUPLICATES, Layout
-
-Content = TypeVar("Content")
 
 _COUNT: Final = "listpack entry count does not match its header"
 
@@ -50,7 +48,7 @@ def old_texts(source: Source, width: int = 0) -> Sequence[bytes]:
     return decode_ziplist(data, Layout(width) if repeats else None)
 
 
-def first_of_each(
+def first_of_each[Content](
     names: Sequence[bytes], contents: Sequence[Content], source: Source, what: str, compact_max: int
 ) -> dict[bytes, Content]:
     """Build a dict of names (fields or members) and values; of duplicates, the first wins.

@@ -355,7 +355,7 @@ class Source:
                     self.pos = pos
                     found.append(self.string())
                     pos = self.pos
-        except (IndexError, StructError):
+        except IndexError, StructError:
             raise Truncated(max(pos, size) + 1) from None
         if pos > size:
             raise Truncated(pos)
@@ -385,7 +385,7 @@ class Source:
                     end = self.pos
                 numbers.append(double_at(data, end)[0])
                 pos = end + 8
-        except (IndexError, StructError):
+        except IndexError, StructError:
             raise Truncated(pos + 9) from None
         self.pos = pos
         return found, numbers

@@ -16,10 +16,9 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, MutableSequence, Sequence
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
-Entry = TypeVar("Entry")
-Read = Callable[[bytes, int, int, int], tuple[list[Entry], int, int]]
+type Read[Entry] = Callable[[bytes, int, int, int], tuple[list[Entry], int, int]]
 """``read(data, start, stop, previous)``: parse the entries that begin between two offsets.
 
 ``previous`` is the size of the preceding entry, which only ziplists need. The result is (entries,
@@ -48,7 +47,7 @@ LOOSE: Final = Layout(1, 1 << 62)
 """A layout that allows any duplicates but still returns the entries as a list, not a deque."""
 
 
-def read_repeated(
+def read_repeated[Entry](
     data: bytes, pos: int, last: int, read: Read[Entry], layout: Layout
 ) -> tuple[Sequence[Entry], int, int]:
     """Parse the entries from ``pos`` to ``last`` with ``read``, reusing repeated byte ranges.

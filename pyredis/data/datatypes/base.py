@@ -10,7 +10,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, Protocol, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, Self
 
 from pyredis.data.codec.encoding import Encoder, Source
 from pyredis.data.structures.limits import Limits
@@ -20,7 +20,6 @@ from pyredis.protocol.resp import encode_command
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest
 
-V = TypeVar("V")
 
 Decoder = Callable[[Source, Limits], Any]
 """Reads the body of an RDB value, and returns the value, or None for an empty collection.
@@ -36,7 +35,7 @@ ITEMS_MAX: Final = 64
 """The most elements in one command of a rewritten AOF."""
 
 
-class DataType(ABC, Generic[V]):
+class DataType[V](ABC):
     """The generic operations, such as saving and copying, for values of the Python class ``V``.
 
     A subclass must implement the abstract methods. The others have defaults that suit most types.
@@ -176,10 +175,7 @@ class Collection(Protocol):
         """Compute the memory used by the elements' byte strings, from scratch. O(n)."""
 
 
-C = TypeVar("C", bound=Collection)
-
-
-class CollectionType(DataType[C]):
+class CollectionType[C: Collection](DataType[C]):
     """The generic operations of a collection type. Its memory size is the sum of two parts.
 
     The *frame* is the object and its tables, including spare capacity, plus a constant per element

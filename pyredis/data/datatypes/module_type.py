@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, ClassVar
 from pyredis.data.codec import codes
 from pyredis.data.codec.encoding import Encoder, Source, Unsupported, encode_length
 from pyredis.data.codec.module_data import Field, FieldReader, encode_fields, module_id_of
-from pyredis.data.datatypes.base import DataType, V
+from pyredis.data.datatypes.base import DataType
 from pyredis.data.structures.limits import Limits
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest
 
 
-class ModuleType(DataType[V]):
+class ModuleType[V](DataType[V]):
     """A data type that is saved as a Redis module value."""
 
     object_type = 5

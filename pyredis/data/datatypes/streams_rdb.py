@@ -197,7 +197,7 @@ def _decode_node(first_id: int, source: Source) -> tuple[StreamNode, bool]:
     try:
         entries = listpack.decode_entries(data, LOOSE if repeats else None)
         return _parse_node(first_id, entries, len(data), source, repeats)
-    except (IndexError, StopIteration):
+    except IndexError, StopIteration:
         reason = "stream node with a truncated entry"
     except ValueError as error:
         reason = str(error)

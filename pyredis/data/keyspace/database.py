@@ -23,7 +23,7 @@ Redis: ``lookupKey``, ``expireIfNeeded``, ``setKey``, ``dbAdd``, ``dbDelete``,
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.datatypes.packed import PACKABLE_CLASSES, PACKED_CLASSES
 from pyredis.data.datatypes.registry import type_of
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.unit import Subkeys
 
 Value = Any
-T = TypeVar("T")
 
 WRONGTYPE: Final = "WRONGTYPE Operation against a key holding the wrong kind of value"
 
@@ -357,21 +356,21 @@ class Database:
 
     # Lookups that check the type
 
-    def read_as(self, key: bytes, kind: type[T]) -> T | None:
+    def read_as[T](self, key: bytes, kind: type[T]) -> T | None:
         """Look up a key for reading. Raises WRONGTYPE if its value is not of the class ``kind``."""
         value = self.read(key)
         if value is None or type(value) is kind:
             return value
         raise Error(WRONGTYPE)
 
-    def write_as(self, key: bytes, kind: type[T]) -> T | None:
+    def write_as[T](self, key: bytes, kind: type[T]) -> T | None:
         """Look up a key for writing. Raises WRONGTYPE if its value is not of the class ``kind``."""
         value = self.write(key)
         if value is None or type(value) is kind:
             return value
         raise Error(WRONGTYPE)
 
-    def write_or_create(self, key: bytes, kind: type[T], found: T | None = None) -> T:
+    def write_or_create[T](self, key: bytes, kind: type[T], found: T | None = None) -> T:
         """Look up a key for writing, creating an empty value if it is missing. Raises WRONGTYPE.
 
         The caller must add an element before anything can fail, so that no empty value is left

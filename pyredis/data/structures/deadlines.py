@@ -13,15 +13,13 @@ of blocked clients.
 from __future__ import annotations
 
 from heapq import heapify, heappop, heappush
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 _NO_ENTRIES: Final[list[Any]] = []  # shared: most databases of a server are never used
 _ENTRY_BYTES: Final = 100  # about the size of a heap entry with a short name
 
-Name = TypeVar("Name", bytes, int)
 
-
-class Deadlines(Generic[Name]):
+class Deadlines[Name: (bytes, int)]:
     """Deadlines in ms by name. Read `when` directly, but modify it only through the methods."""
 
     __slots__ = ("_heap", "_stale_bytes", "when")

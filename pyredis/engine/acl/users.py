@@ -157,7 +157,7 @@ class Acl:
         """
         try:
             users, _ = self.configured(elsewhere)
-        except (AclError, RuleError):
+        except AclError, RuleError:
             return None
         defined = {user.name: user for user in users}
         for name, user in defined.items():

@@ -23,7 +23,7 @@ import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyredis.config.file import FatalConfigError
 from pyredis.lab.checks.outcome import Outcome, Violation
@@ -39,7 +39,6 @@ from pyredis.lab.scenario.tokenizer import NUMBER
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.server.assembly import StartError
 
-T = TypeVar("T")
 Run = Callable[[Scenario], Outcome]
 
 
@@ -143,7 +142,7 @@ class Shrinker:
         try:
             parse_scenario(render(scenario))
             violations = self._run(scenario).violations
-        except (ScenarioError, FatalConfigError, StartError):  # a line depends on a removed one
+        except ScenarioError, FatalConfigError, StartError:  # a line depends on a removed one
             return None
         is_same = violations and signature(violations[0], scenario) == self._wanted
         return violations[0] if is_same else None
@@ -238,7 +237,7 @@ class Shrinker:
             if self._keep_if_failing(replace(self.scenario, steps=rounded)):
                 return
 
-    def minimize(self, parts: list[T], build: Callable[[Sequence[T]], Scenario]) -> None:
+    def minimize[T](self, parts: list[T], build: Callable[[Sequence[T]], Scenario]) -> None:
         """Remove pieces of ``parts``, large ones first, as long as the failure stays the same.
 
         ``build`` returns the scenario that has only the given parts. The smallest one that fails

@@ -17,7 +17,7 @@ from pyredis.protocol.client.replies import Failure, Reply, show
 Request = tuple[str, ...]
 """The name of a node, then one or more commands. They are pipelined; the last reply counts."""
 
-Procedure = Generator[Request, Any, None]
+Procedure = Generator[Request, Any]
 """A procedure. Its ``yield`` raises ProcedureError after an error reply or a timeout."""
 
 WAIT: Final[Request] = ()

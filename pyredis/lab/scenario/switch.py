@@ -14,7 +14,7 @@ Scenarios and ``pyredis up`` run this same procedure.
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyredis.lab.scenario.groups import GroupQueries, as_fields
 from pyredis.lab.scenario.procedure import WAIT, WAIT_MS, Procedure, ProcedureError, Request
@@ -24,8 +24,6 @@ from pyredis.protocol.client.replies import Reply, text
 LIMIT_MS: Final = 25_000
 """How long each wait may take. Sentinels demote a former primary within twenty seconds."""
 _PAUSE_MAX_MS: Final = 5000  # of writes; the same as in a cluster
-
-T = TypeVar("T")
 
 
 def switch(
@@ -82,7 +80,7 @@ def _ask_sentinel(run: GroupQueries, name: str) -> Procedure:
         raise failure
 
 
-def _wait(find: Callable[[], T | None], problem: str) -> Generator[Request, Any, T]:
+def _wait[T](find: Callable[[], T | None], problem: str) -> Generator[Request, Any, T]:
     """Poll ``find`` until its result is true, and return it. Raises ProcedureError at the limit."""
     for _ in range(LIMIT_MS // WAIT_MS):
         if found := find():

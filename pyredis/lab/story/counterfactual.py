@@ -26,7 +26,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.load import NEVER_US
@@ -50,8 +50,7 @@ if TYPE_CHECKING:
     from pyredis.lab.story.format import Event, Loss, Outage
     from pyredis.lab.world.network import Endpoint
 
-T = TypeVar("T")
-Work = Generator[None, None, T]
+type Work[T] = Generator[None, None, T]
 """A computation that yields after each short part, so that its caller can do other things."""
 _Steps = frozenset[int]  # the IDs of their events
 

@@ -30,7 +30,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.validation import check_config
@@ -45,7 +45,6 @@ from pyredis.lab.web import editing
 from pyredis.lab.world.world import US_PER_S
 
 Json = dict[str, Any]
-T = TypeVar("T")
 
 SEED_MAX: Final = 10**15 - 1  # exact in JavaScript
 _SHIPPED: Final = Path(__file__).parent.parent / "scenarios"
@@ -255,7 +254,7 @@ class Sandbox:
         return run
 
 
-def field(request: Json, name: str, kind: type[T]) -> T:
+def field[T](request: Json, name: str, kind: type[T]) -> T:
     """Return a value of a request. Raises RequestError if it is missing or has another type."""
     value = request.get(name)
     if type(value) is not kind:

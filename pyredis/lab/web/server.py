@@ -181,6 +181,6 @@ class _Connection(BaseHTTPRequestHandler):
 def _parse_object(data: bytes) -> dict[str, Any] | None:
     try:
         value = json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None

@@ -281,7 +281,7 @@ def _comparison(parsed: syntax.InfixExpression) -> Expression:
 def _regex(pattern: str) -> Any:
     try:
         return re2.compile(pattern, _REGEX_OPTIONS)
-    except (re2.error, UnicodeError):  # UTF-8 has no encoding of a lone surrogate
+    except re2.error, UnicodeError:  # UTF-8 has no encoding of a lone surrogate
         return None
 
 

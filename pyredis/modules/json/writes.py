@@ -257,7 +257,7 @@ def _computed(operation: Operation, node: Location, operand: float) -> float:
     low, high = (0, (1 << 64) - 1) if is_unsigned else (INT64_MIN, INT64_MAX)
     try:
         result = operation(value, operand)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         result = math.nan
     if type(result) is int and not low <= result <= high:
         raise Error(_OVERFLOW)

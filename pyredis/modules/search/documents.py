@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from enum import Enum, auto
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyredis.data.structures.geohash import Position, on_map
 from pyredis.modules.json.budget import Budget as PathBudget
@@ -19,9 +19,9 @@ from pyredis.modules.search.arguments import decode
 from pyredis.protocol.doubles import parse_double
 from pyredis.protocol.resp import Error
 
-Content: TypeAlias = Mapping[bytes, bytes] | Document
+type Content = Mapping[bytes, bytes] | Document
 """The fields of a hash that have not expired, or a JSON document."""
-Value: TypeAlias = bytes | Json
+type Value = bytes | Json
 """The value of a hash field, or a part of a JSON document."""
 
 _QUOTED_BYTES_MAX: Final = 100  # of a value in an error message

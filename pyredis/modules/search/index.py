@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from hashlib import blake2b
 from itertools import starmap
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.data.structures.geohash import hash_at
 from pyredis.data.structures.weight import weights
@@ -43,7 +43,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.modules.search.indexes.vectors import VectorIndex
 
-SortValue: TypeAlias = float | bytes
+type SortValue = float | bytes
 
 _CONVERTERS: Final = {
     TextField.kind: documents.as_text,

@@ -14,11 +14,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import inf
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyredis.protocol.resp import Error
-
-T = TypeVar("T")
 
 HELD_BYTES_MAX: Final = 256 << 20
 VALUE_BYTES: Final = 100
@@ -44,14 +42,14 @@ class QueryLimits:
         if self._clock_ns() > self._deadline_ns:
             raise Error(_TIMEOUT)
 
-    def timed(self, items: Iterable[T]) -> Iterator[T]:
+    def timed[T](self, items: Iterable[T]) -> Iterator[T]:
         """Yield the items, and check the time before each. Raises Error when the time is up."""
         for item in items:
             if self._clock_ns() > self._deadline_ns:
                 raise Error(_TIMEOUT)
             yield item
 
-    def untimed(self, function: Callable[..., T], *arguments: Any) -> T:
+    def untimed[T](self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function that loads a library, for which the first query must not time out."""
         start_ns = self._clock_ns()
         result = function(*arguments)

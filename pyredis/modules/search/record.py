@@ -23,7 +23,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
@@ -44,8 +44,6 @@ from pyredis.modules.search.schema_syntax import (
 )
 from pyredis.persistence.indexes import INDEXES_MODULE_ID
 from pyredis.protocol.resp import Error
-
-T = TypeVar("T")
 
 _BEFORE_KEYS: Final = 1
 _NOT_SORTABLE: Final = -1
@@ -376,7 +374,7 @@ def _read_strings(reader: FieldReader) -> list[bytes]:
     return [_read_string(reader) for _ in range(reader.unsigned())]
 
 
-def _read_choice(reader: FieldReader, choices: Sequence[T]) -> T:
+def _read_choice[T](reader: FieldReader, choices: Sequence[T]) -> T:
     position = reader.unsigned()
     require(position < len(choices), "language, type or metric")
     return choices[position]

@@ -12,7 +12,7 @@ import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from enum import Enum
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyredis.modules.search.analysis import language_named
 from pyredis.modules.search.arguments import Arguments, decode, encode, left_out
@@ -78,8 +78,6 @@ _TUNING_NAMES: Final = {
 }
 _COMPRESSIONS: Final = b"LVQ4 LVQ8 LVQ4X4 LVQ4X8 LEANVEC4X8 LEANVEC8X8".split()
 _MANDATORY: Final = {"TYPE": "component_type", "DIM": "dimensions", "DISTANCE_METRIC": "metric"}
-
-Choice = TypeVar("Choice", bound=Enum)
 
 
 def parse_definition(name: bytes, words: Sequence[bytes]) -> Definition:
@@ -160,7 +158,7 @@ def _index_option(arguments: Arguments) -> dict[str, Any]:
     raise Error(b"Unknown argument `%b`" % word)
 
 
-def _choice(choices: type[Choice], word: bytes, error: str) -> Choice:
+def _choice[Choice: Enum](choices: type[Choice], word: bytes, error: str) -> Choice:
     try:
         return choices(word.upper())
     except ValueError:
@@ -257,7 +255,7 @@ def parse_vector_field(path: bytes, name: bytes, arguments: Arguments) -> Vector
     return VectorField(path=path, name=name, algorithm=algorithm, **found)
 
 
-def _vector_choice(choices: type[Choice], arguments: Arguments, what: str) -> Choice:
+def _vector_choice[Choice: Enum](choices: type[Choice], arguments: Arguments, what: str) -> Choice:
     return _choice(choices, arguments.take(what), f"Bad arguments for {what}: Unknown argument")
 
 

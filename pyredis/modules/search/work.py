@@ -9,17 +9,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
-from typing import Final, TypeAlias, TypeVar
+from typing import Final
 
-T = TypeVar("T")
-
-Work: TypeAlias = Iterator[None]
+type Work = Iterator[None]
 
 _PIECE_NS: Final = 10_000_000
 _GROUP: Final = 32
 
 
-def in_groups(items: Iterable[T]) -> Iterator[list[T]]:
+def in_groups[T](items: Iterable[T]) -> Iterator[list[T]]:
     """Yield the items in short lists. A pause after each word would cost more than the word."""
     rest = iter(items)
     while group := list(islice(rest, _GROUP)):

@@ -89,7 +89,7 @@ def _remainder(one: float, other: float) -> float:
 def _power(base: float, exponent: float) -> float:
     try:
         return math.pow(base, exponent)
-    except (OverflowError, ValueError):
+    except OverflowError, ValueError:
         if base < 0 and exponent % 1:
             return math.nan
         return math.copysign(math.inf, base) if exponent % 2 == 1 else math.inf
@@ -217,7 +217,7 @@ class Filter:
                     return False
                 if isinstance(value, list):
                     values[name] = _List(value)  # a TypeError if it is nested
-        except (ValueError, KeyError, TypeError, RecursionError):
+        except ValueError, KeyError, TypeError, RecursionError:
             if self._fields:
                 return False
         stack: list[Any] = []

@@ -11,7 +11,7 @@ import math
 from abc import ABC, abstractmethod
 from array import array
 from collections.abc import Callable, Iterable
-from typing import Any, ClassVar, Final, NamedTuple, TypeAlias
+from typing import Any, ClassVar, Final, NamedTuple
 
 from pyredis.base.starting import load
 from pyredis.modules.sketches import to_bytes
@@ -36,7 +36,7 @@ class _Numpy:
 
 
 np: Final = _Numpy()
-Array: TypeAlias = Any  # of numpy
+type Array = Any  # of numpy
 
 
 def singles(numbers: Iterable[float]) -> array[float]:

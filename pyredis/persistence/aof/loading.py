@@ -139,7 +139,7 @@ class AofLoading:
         """Abort the load and close the file being read."""
         self._work.close()
 
-    def _run(self) -> Generator[float, None, None]:
+    def _run(self) -> Generator[float]:
         engine = self._engine
         for number, part in enumerate(self._parts, 1):
             start_ns = engine.clock_ns()

@@ -21,7 +21,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from types import ModuleType
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from pyredis.base.starting import load
 from pyredis.protocol.specs.families import IRREGULAR_CATEGORIES, Family, wire_name
@@ -39,7 +39,6 @@ from pyredis.protocol.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
 Override = Callable[[Handler], Handler]
-H = TypeVar("H", bound=Handler)
 
 _ARITY_MAX: Final = (1 << 30) - 1  # CPython compares larger integers more slowly
 # The commands in a replication stream that are not writes.
@@ -149,7 +148,7 @@ class CommandGroup:
         self.families = families
         self.specs: list[Spec] = []
 
-    def __call__(
+    def __call__[H: Handler](
         self,
         name: str,
         *,

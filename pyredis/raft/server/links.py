@@ -93,7 +93,7 @@ def message_of(kind: Any, words: Sequence[bytes]) -> Any:
     try:
         rest = iter(words)
         message = kind(*[_READERS[field](rest) for field in kind.__annotations__.values()])
-    except (StopIteration, TypeError):
+    except StopIteration, TypeError:
         raise ValueError(f"incomplete {kind.__name__}") from None
     if next(rest, None) is not None:
         raise ValueError(f"too many fields for {kind.__name__}")

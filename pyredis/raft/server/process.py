@@ -34,7 +34,7 @@ _COMPUTING_MIN_S: Final = 0.05  # Less CPU time than this may be an error of mea
 def _addresses(host: str) -> set[str]:
     try:
         return {str(found[4][0]) for found in socket.getaddrinfo(host, None)}
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return set()  # A peer's name may not exist before the peer does.
 
 

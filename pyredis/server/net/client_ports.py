@@ -65,7 +65,7 @@ class ClientPorts:
                 self._listen([listen_unix(config.unixsocket, mode, config.tcp_backlog, group)])
             if not self.listeners:
                 raise ListenError("Configured to not listen anywhere, exiting.")
-        except (ListenError, TLSError):
+        except ListenError, TLSError:
             self.close()
             raise
         self._tcp_bound = (config.bind, config.port)

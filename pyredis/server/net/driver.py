@@ -98,7 +98,7 @@ class Driver:
         for _ in range(ACCEPTS_MAX):  # the rest waits for the loop's next turn
             try:
                 sock, _ = listener.sock.accept()
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 return
             except OSError as error:
                 self._not_accepted(error.strerror or str(error))

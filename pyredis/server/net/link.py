@@ -96,7 +96,7 @@ class Link:
             self._addresses += socket.getaddrinfo(
                 host, self._port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST
             )
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return False
         return True
 
@@ -208,7 +208,7 @@ class Link:
         assert self._sock is not None
         try:
             data = self._sock.recv(self.read_bytes)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return 0
         except OSError as error:
             self.report_lost(_reason(error))
@@ -247,7 +247,7 @@ class Link:
                     unsent.popleft()
                 else:
                     unsent[0] = memoryview(unsent[0])[sent:]  # Copies would take quadratic time.
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             pass
         except OSError:
             # The link is dead. Pending input is read first; the read side then reports the loss.

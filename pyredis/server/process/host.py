@@ -104,7 +104,7 @@ class ProcessHost(Host):
         """Map so much memory, without touching it, and return whether the system has agreed."""
         try:
             mmap.mmap(-1, size_bytes, access=mmap.ACCESS_COPY).close()
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             return False
         return True
 

@@ -63,7 +63,7 @@ class Proxy:
     def _accept(self) -> None:
         try:
             sock, (address, _) = self._listener.accept()
-        except (BlockingIOError, ConnectionError):
+        except BlockingIOError, ConnectionError:
             return
         self._network.links.add(ProxyLink(self._network, self, sock, address))
 
@@ -132,7 +132,7 @@ class ProxyLink:
                 tasks.create_task(
                     self._copy(_Direction(target, source, upstream, downstream), tasks)
                 )
-        except* (ConnectionError, TimeoutError):
+        except* ConnectionError, TimeoutError:
             self.reset()
 
     async def _copy(self, direction: _Direction, tasks: asyncio.TaskGroup) -> None:

@@ -7,13 +7,10 @@ import inspect
 import sys
 import traceback
 from collections.abc import Awaitable, Callable, Iterator
-from typing import Any, Final, ParamSpec, TypeVar, cast
+from typing import Any, Final, cast
 
 from pyredis.testing.errors import UsageError
 from pyredis.testing.originals import allocate_lock
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _REPETITIONS: Final = 4  # after a restart, several connections of a pool may be broken
 CLIENT_LIBRARIES: Final = ("redis", "valkey", "coredis", "aioredis")
@@ -56,7 +53,7 @@ def no_faults() -> _Exemption:
     return _Exemption()
 
 
-def retried(operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) -> T:
+def retried[**P, T](operation: Callable[P, T], /, *args: P.args, **options: P.kwargs) -> T:
     """Return ``operation(*args, **options)``, and call it again after a connection error.
 
     This models how callers react to such an error: a user clicks again, or a queue delivers a

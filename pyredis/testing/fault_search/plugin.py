@@ -216,7 +216,7 @@ class FaultSearch:
         self._patches.enter_context(self._background.watching(is_handled))
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
-    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any, None]:
+    def pytest_runtest_call(self, item: pytest.Item) -> Generator[None, Any]:
         """Watch the commands of the test itself, but not those of its fixtures."""
         if (attempt := self._attempt) is None:
             yield
@@ -245,7 +245,7 @@ class FaultSearch:
             yield
 
     @pytest.hookimpl(hookwrapper=True, trylast=True)
-    def pytest_runtest_teardown(self) -> Generator[None, Any, None]:
+    def pytest_runtest_teardown(self) -> Generator[None, Any]:
         """Limit the time of a fixture that waits for what a fault has prevented."""
         with self._patches, _time_limit(self._attempt):
             yield
@@ -259,7 +259,7 @@ class FaultSearch:
     @pytest.hookimpl(hookwrapper=True, trylast=True)
     def pytest_runtest_makereport(
         self, item: pytest.Item, call: pytest.CallInfo[None]
-    ) -> Generator[None, Any, None]:
+    ) -> Generator[None, Any]:
         """Decide which exceptions pytest reports, and give the last run the verdict."""
         if (attempt := self._attempt) is None:
             yield

@@ -316,7 +316,7 @@ class InProcessGroup(Closing):
             self._form()
             self._simulate_until(self._why_unsettled)
 
-    def _until(self, why_not: Callable[[], str]) -> Generator[str, None, None]:
+    def _until(self, why_not: Callable[[], str]) -> Generator[str]:
         """Yield the answers of ``why_not`` until it returns "". The caller lets time pass.
 
         Raises UsageError with its last answer if that takes too long.

@@ -137,7 +137,7 @@ class RaftGroup(NamedGroup):
     def _failure_timeout_ms(self) -> int:
         return 2 * _service(self._nodes[0]).raft.election_timeout_ms
 
-    def _until(self, why_not: Callable[[], str]) -> Generator[str, None, None]:
+    def _until(self, why_not: Callable[[], str]) -> Generator[str]:
         self._awaited_index.clear()
         yield from super()._until(why_not)
 

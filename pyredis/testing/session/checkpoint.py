@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterable, Iterator
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from pyredis.config.config import BY_NAME, encode
 from pyredis.data.keyspace.unit import FeedKind
@@ -27,9 +27,6 @@ from pyredis.testing.errors import UsageError
 from pyredis.testing.node import CONFIG_PATH, InProcessNode
 from pyredis.testing.recorder import Command
 from pyredis.testing.session.wire import Undone
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 _REMEMBERED_WRITES: Final = 100  # of a test, for the reports of later failures
 _UNDONE_BY_RESTART: Final = frozenset(("DEBUG", "FAILOVER", "HOTKEYS START"))
@@ -241,7 +238,7 @@ class Checkpoint:
         self._node.execute_privileged(_encoded_requests(self._journal.kept_writes))
 
 
-def _changed(old: dict[K, V], new: dict[K, V]) -> dict[K, V]:
+def _changed[K, V](old: dict[K, V], new: dict[K, V]) -> dict[K, V]:
     """Return the items of ``new`` that ``old`` does not have."""
     return {name: value for name, value in new.items() if old.get(name) != value}
 

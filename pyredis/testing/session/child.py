@@ -143,7 +143,7 @@ def _accept(child: Child, control: socket.socket, secret: bytes) -> None:
     while True:
         try:
             Thread(_serve, child, Wire(control.accept()[0]), secret)
-        except (OSError, RuntimeError):
+        except OSError, RuntimeError:
             # There is no descriptor or no thread left, until another connection ends.
             time.sleep(_ACCEPT_RETRY_S)
 

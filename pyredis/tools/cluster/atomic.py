@@ -269,7 +269,7 @@ def _cancel_export(source: Target, slots: int, *, has_target_stopped: bool) -> b
     try:
         with Client(source, _CANCEL_S) as client:
             wait_until(is_gone, _CANCEL_S, poll_s=_POLL_S)
-    except (ClientError, WaitTimeoutError):
+    except ClientError, WaitTimeoutError:
         return False
     return True
 

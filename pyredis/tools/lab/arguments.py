@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import argparse
 import re
-from typing import TypeAlias
 
 from pyredis.lab.scenario.model import SEED_MAX
 from pyredis.lab.scenario.tokenizer import parse_time
 
-Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
+type Commands = "argparse._SubParsersAction[argparse.ArgumentParser]"
 
 SEED_HELP = "the random seed (default: that of the scenario, or 1)"
 

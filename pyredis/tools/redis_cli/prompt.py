@@ -69,7 +69,7 @@ def interact(session: Session) -> int:
             print()  # the end of a stream, or of a long wait
         try:
             line = editor.prompt(session.prompt)
-        except (EOFError, KeyboardInterrupt):
+        except EOFError, KeyboardInterrupt:
             return 0
         if is_quit(os.fsencode(line)):
             return 0

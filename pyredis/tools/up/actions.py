@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.actions import Action, parse_actions
@@ -38,7 +38,6 @@ from pyredis.tools.up.watch import ServerStatus
 SWITCH_S: Final = 15.0
 _PRIMARY: Final = re.compile(r"\bprimary\b(?: of slot (?P<slot>\w+)| of (?P<group>[\w.-]+))?")
 _ADDRESS: Final = re.compile(r"\b[\w.-]+:\d+\b")
-_Result = TypeVar("_Result")
 
 
 class Actions:
@@ -83,11 +82,11 @@ class Actions:
             raise ToolError(f"Unknown node {text}; choose from {', '.join(processes)}")
         return processes[name]
 
-    def _in_turn(self, function: Callable[[], _Result]) -> _Result:
+    def _in_turn[Result](self, function: Callable[[], Result]) -> Result:
         """Call a function on the main thread, after the earlier ones."""
         if not self._group.is_ready:
             raise ToolError("The group is still starting")
-        result = Future[_Result]()
+        result = Future[Result]()
         self._queue.put((function, result))
         return result.result()
 

@@ -169,7 +169,7 @@ def _snapshot_age(snapshot: Path, manifest: Path) -> Age:
     try:
         paths = [manifest.with_name(part.name) for part in decode(manifest.read_bytes()).parts]
         sizes = {f"{path.parent.name}/{path.name}": path.stat().st_size for path in paths}
-    except (OSError, ManifestError):
+    except OSError, ManifestError:
         return Age.OLDER
     return snapshot_age(Directory(str(snapshot.parent)), snapshot.name, sizes)
 

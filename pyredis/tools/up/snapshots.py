@@ -54,7 +54,7 @@ class SnapshotMarker:
                     self._examine(self._pending, client)
         except TransportError:
             pass  # The server is busy, so the next poll asks again.
-        except (ClientError, OSError):
+        except ClientError, OSError:
             self._pending = None
 
     def snapshot_at_exit(self, timeout_s: float) -> Path | None:

@@ -78,7 +78,7 @@ def _count_connections(layout: Layout) -> int | None:
         try:
             with Client(node.target, TIMEOUT_S) as client:
                 total += int(client.info("stats")["total_connections_received"])
-        except (ClientError, KeyError):
+        except ClientError, KeyError:
             return None
     return total
 

@@ -127,7 +127,7 @@ def test_configuration_files_are_read_alike(
         ports = Ports(ManualClock(), Random(1), SimDisk(), InlineChildren(print), files)
         build_node(DataKind(), config, ports)
         ours = [value for _, value in config.get([name])]
-    except (FatalConfigError, StartError):
+    except FatalConfigError, StartError:
         ours = None
     assert ours == theirs
 

@@ -236,7 +236,7 @@ def _negotiated(node: TLSNode, ciphers: str, version: ssl.TLSVersion) -> str:
     try:
         with context.wrap_socket(WireClient(node.tls_port).socket) as tls:
             return (tls.cipher() or ("",))[0]
-    except (ssl.SSLError, ConnectionError):
+    except ssl.SSLError, ConnectionError:
         return ""
 
 

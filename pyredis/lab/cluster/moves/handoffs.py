@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from itertools import zip_longest
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.cluster.migration.outcomes import (
     HandoffStarted,
@@ -36,8 +36,6 @@ from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.cluster.process import SimClusterNode
-
-_Kind = TypeVar("_Kind", bound=MigrationDecision)
 
 
 class _Handoff(NamedTuple):
@@ -148,7 +146,9 @@ class SlotHandoffs:
                         yield _Handoff(source, target, task_id, begun_us, claimed_us)
                         break
 
-    def _decisions(self, node: SimClusterNode, kind: type[_Kind]) -> Iterator[tuple[int, _Kind]]:
+    def _decisions[Kind: MigrationDecision](
+        self, node: SimClusterNode, kind: type[Kind]
+    ) -> Iterator[tuple[int, Kind]]:
         for time_us, each in node.decisions:
             if isinstance(each, kind) and slots.contains(slots.parse(each.slots), self._slot):
                 yield time_us, each

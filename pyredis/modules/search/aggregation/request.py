@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.modules.search.aggregation.reducers import Reducer, parse_reducer
 from pyredis.modules.search.arguments import Arguments, decode, left_out
@@ -71,7 +71,7 @@ class Arrange:
     count: int = 10
 
 
-Step: TypeAlias = Load | LoadAll | Apply | Filter | GroupBy | Arrange
+type Step = Load | LoadAll | Apply | Filter | GroupBy | Arrange
 
 
 @dataclass

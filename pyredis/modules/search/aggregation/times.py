@@ -173,7 +173,7 @@ def _read_part(letter: str, text: str) -> tuple[int, str] | None:
 def _time_at(seconds: float) -> datetime | None:
     try:
         return _EPOCH + int(seconds) * _SECOND
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

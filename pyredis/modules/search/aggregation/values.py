@@ -6,7 +6,7 @@ A hash has only strings, so a string counts as a number wherever one is needed a
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.modules.search.documents import format_number
 from pyredis.modules.search.limits import VALUE_BYTES, QueryLimits
@@ -16,7 +16,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.protocol.resp import Reply
 
-Value: TypeAlias = "float | bytes | tuple[Value, ...] | None"
+type Value = "float | bytes | tuple[Value, ...] | None"
 
 _NUMBER_BYTES_MAX: Final = 512
 

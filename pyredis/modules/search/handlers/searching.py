@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from math import isnan
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from pyredis.engine.sessions.session import Block
 from pyredis.modules.family import FamilyCommands, info_reply
@@ -36,7 +36,7 @@ _COMPLEXITY: Final = (
     "of D dimensions"
 )
 
-_Fields: TypeAlias = dict[bytes, bytes | None]
+type _Fields = dict[bytes, bytes | None]
 
 
 class _Row(NamedTuple):

@@ -16,15 +16,15 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import takewhile
-from typing import Final, TypeAlias
+from typing import Final
 
 from sortedcontainers import SortedList
 
 from pyredis.modules.search.work import Work, in_groups
 
-Positions: TypeAlias = tuple[int, ...]
+type Positions = tuple[int, ...]
 """Where a document has a term, counted in words and in ascending order. A tag has none."""
-Postings: TypeAlias = Mapping[int, Positions]
+type Postings = Mapping[int, Positions]
 
 POSITION_BYTES: Final = 8
 _TERM_BYTES: Final = 230

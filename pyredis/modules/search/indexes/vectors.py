@@ -16,7 +16,7 @@ Source of the bound: Higham, "Accuracy and Stability of Numerical Algorithms" (2
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 import numpy as np
 from numpy.typing import NDArray
@@ -25,7 +25,7 @@ from pyredis.modules.search.documents import InvalidValue, Value
 from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.schema import ComponentType, Metric, VectorField
 
-Array: TypeAlias = NDArray[Any]
+type Array = NDArray[Any]
 
 _FORMATS: Final = {
     ComponentType.FLOAT32: "<f4",

@@ -16,13 +16,12 @@ import math
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Sequence, Set
-from typing import TypeAlias
 
 from pyredis.modules.search.limits import QueryLimits
 from pyredis.modules.search.query.proximity import Proximity, least_distance
 from pyredis.modules.search.query.scoring import Scorer, Scores
 
-Documents: TypeAlias = Set[int]
+type Documents = Set[int]
 
 
 def common(first: Documents, second: Documents, limits: QueryLimits) -> Documents:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final
 
 from pyredis.commands.args import double
 from pyredis.modules.search.analysis import unescaped
@@ -13,8 +13,6 @@ from pyredis.modules.search.query.options import QueryOptions
 from pyredis.modules.search.query.tree import FieldName, Operand, Parameter
 from pyredis.modules.search.schema import Field
 from pyredis.protocol.resp import Error
-
-Kind = TypeVar("Kind", bound=Field)
 
 PARAMETER_BYTES_MAX: Final = 1 << 20
 
@@ -29,7 +27,7 @@ class Scope:
         self.warnings: set[bytes] = set()
         self._words: dict[Parameter, str] = {}
 
-    def field(self, reference: FieldName, kind: type[Kind]) -> Kind:
+    def field[Kind: Field](self, reference: FieldName, kind: type[Kind]) -> Kind:
         """Return the field of a name, which must be of this kind. Raises Error otherwise."""
         field = self.index.definition.field(reference.name)
         if isinstance(field, kind):
@@ -37,7 +35,7 @@ class Scope:
         problem = b"Unknown field" if field is None else b"Expected a %b field" % kind.kind
         raise Error(b"%b at offset %d near %b" % (problem, reference.offset, reference.name))
 
-    def optional_field(self, reference: FieldName, kind: type[Kind]) -> Kind | None:
+    def optional_field[Kind: Field](self, reference: FieldName, kind: type[Kind]) -> Kind | None:
         """Like ``field``, but return None in dialect 1, where a wrong name matches nothing."""
         field = self.index.definition.field(reference.name)
         if self.options.dialect == 1 and not isinstance(field, kind):

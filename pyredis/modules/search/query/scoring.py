@@ -16,13 +16,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from typing import Final, TypeAlias
+from typing import Final
 
 from pyredis.modules.search.index import Index
 from pyredis.modules.search.limits import QueryLimits
 
-Scores: TypeAlias = dict[int, float]
-Spreads: TypeAlias = Callable[[], dict[int, int]]
+type Scores = dict[int, float]
+type Spreads = Callable[[], dict[int, int]]
 """Tells how far apart the parts of the query are in each document; 1 for those that it omits."""
 
 _K1: Final = 1.2000000476837158  # 1.2 in single precision, as Redis has it

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 
 class Parameter(NamedTuple):
@@ -13,7 +13,7 @@ class Parameter(NamedTuple):
     name: str
 
 
-Operand: TypeAlias = str | Parameter
+type Operand = str | Parameter
 """A word or a number, without escapes, or a parameter in its place."""
 
 
@@ -196,8 +196,8 @@ class Attributed:
     attributes: tuple[Attribute, ...]
 
 
-Text: TypeAlias = Word | Phrase | QuotedWords | Pattern | Fuzzy
-Filter: TypeAlias = Everything | Tags | Range | Circle | Missing
-Combination: TypeAlias = And | Or | Not | Maybe
-Node: TypeAlias = Text | Filter | VectorRange | Combination | InFields | Attributed
-Query: TypeAlias = Node | Nearest
+type Text = Word | Phrase | QuotedWords | Pattern | Fuzzy
+type Filter = Everything | Tags | Range | Circle | Missing
+type Combination = And | Or | Not | Maybe
+type Node = Text | Filter | VectorRange | Combination | InFields | Attributed
+type Query = Node | Nearest
