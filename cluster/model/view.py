@@ -144,7 +144,7 @@ class Cluster:
 
         # Slots (claims.py; owners change only through ``assign``)
         self.table = SlotTable()
-        # The slots in transit: an atomic migration is moving them, or has moved them, so our keys
+        # The slots in transit: they are moving, or we have left their shard, so our keys
         # in them may be only a copy. If we restart or are promoted, we delete those keys unless
         # we own the slots. nodes.conf keeps this bitmap.
         self.transit_slots = 0

@@ -19,6 +19,8 @@ def become_replica(
     """Make this node a replica of ``primary``, which replaces its data (``clusterSetMaster``)."""
     cluster.assign(cluster.myself.slots, None)  # A replica owns no slots.
     cluster.importing.clear()
+    if (old := cluster.myself.primary) is not None and not old.shares_shard_id(primary):
+        cluster.begin_transit(old.slots)  # A promotion before the sync must not keep these keys.
     set_primary_of(cluster, cluster.myself, primary)
     cluster.role_changed(ReplicateFrom(*cluster.data_address(primary)))
     cluster.emit(RoleChanged(primary.id, reason))
