@@ -384,9 +384,7 @@ class LossAnalysis:
         """Find the cause of a loss by following the write's key through its slot migrations."""
         fate = self._final_fate()
         if fate.verdict is not None:
-            if not fate.verdict.is_violation:
-                return fate.verdict
-            return self._judge_stranding() or self._judge_earlier_move(fate.period) or fate.verdict
+            return fate.verdict
         holder = fate.period
         followed = holder.demotion.followed
         if followed is not None and followed.shard != holder.shard:
@@ -412,31 +410,6 @@ class LossAnalysis:
         return Verdict.violation(
             f"{holder.node} has them, but another node serves their slot without them"
         )
-
-    def _judge_stranding(self) -> Verdict | None:
-        """Return why the slot has left a primary that still has the write, if there is one.
-
-        A fate passes over a target that was replaced just after its claim, and kept the new slots.
-        """
-        primaries = (each for each in self._copies.of.values() if each.is_primary)
-        if any(self._write.is_in(each.memory.held) for each in primaries):
-            return self._model.migration_verdict(self._client)
-        return None
-
-    def _judge_earlier_move(self, heir: PrimaryPeriod) -> Verdict | None:
-        """Return why a promoted replica had the write, but found that its slot had left without it.
-
-        Its primary has lost the write in a restart, and then moved the slot away.
-        """
-        for sibling in () if heir.parent is None else heir.parent.children:
-            start = sibling.start
-            is_earlier_restart = (
-                start.kind is StartKind.RESTART and start.time_us < heir.start.time_us
-            )
-            if is_earlier_restart and not self._was_held_by(sibling):
-                has_left = not self._model.serves(self._copies.of[heir.node].node, self._client)
-                return self._judge_restart(sibling) if has_left else None
-        return None
 
     def _final_fate(self) -> _Fate:
         """Return the fate of the copy that lasted longest. In a tie, the last owner's counts."""
