@@ -205,7 +205,8 @@ class CoordinatedFailover(Extension):
         selection could give that epoch two primaries.
         """
         group, attempt = self.group, self.group.failover
-        if attempt.mode is not Mode.FORCED or self._is_target_lost():
+        is_down = attempt.target is not None and attempt.target.is_down
+        if attempt.mode is not Mode.FORCED or is_down or attempt.has_lost_target:
             group.abort(now_ms, reason, detail)
             return
         group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
@@ -215,15 +216,6 @@ class CoordinatedFailover(Extension):
         self._is_forcing = group.primary.writes_paused
         if attempt.target is not None:
             group.change_state(now_ms, Transition.HANDOVER_FAILED)
-
-    def _is_target_lost(self) -> bool:
-        """Return whether the target is down, or was disconnected and so may return empty."""
-        attempt = self.group.failover
-        if attempt.target is None:
-            return False
-        connection = attempt.target.link.commands
-        is_connected = connection.is_open and connection.since_ms <= attempt.state_ms
-        return attempt.target.is_down or not is_connected
 
     @property
     def _timeout_ms(self) -> int:

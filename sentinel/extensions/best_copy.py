@@ -133,8 +133,7 @@ class BestCopy(Extension):
             return
         if attempt.is_handover and not (attempt.mode is Mode.FORCED and _is_serving_keys(group)):
             return  # The primary may have stepped down; ``coordinated.py`` finds that out.
-        connection = group.target.link.commands
-        if not connection.is_open or connection.since_ms > attempt.state_ms:
+        if attempt.has_lost_target:
             detail = f"{group.target.name} was disconnected, and may have lost its data"
             group.abort(now_ms, AbortReason.DISCONNECTED, detail)
             group.last_attempt_ms = None  # The next attempt must not have to wait.

@@ -132,6 +132,14 @@ class Failover:
         """Whether an attempt is in progress that has not promoted a replica yet."""
         return self.state not in (State.NONE, State.RECONF_SLAVES)
 
+    @property
+    def has_lost_target(self) -> bool:
+        """Whether the target has been disconnected in this state, and so may return empty."""
+        if self.target is None:
+            return False
+        connection = self.target.link.commands
+        return not connection.is_open or connection.since_ms > self.state_ms
+
     def set_outcome(self, result: str) -> None:
         """Record how the attempt ended. ``result`` completes the sentence "the failover ..."."""
         self.outcome = f"the {self.mode.value} failover in epoch {self.epoch} {result}"
