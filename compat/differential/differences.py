@@ -29,6 +29,7 @@ class Row:
 
     ``covers(request, reference reply, our reply)`` returns whether the row explains a difference.
     ``ends`` means that the datasets diverge, so the rest of the sequence is not compared.
+    ``needs_script`` limits the row to the results of scripts.
     """
 
     commands: tuple[str, ...]  # those that the command matrix marks
@@ -36,11 +37,13 @@ class Row:
     reason: str
     covers: Callable[[list[bytes], Any, Any], bool]
     ends: bool = False
+    needs_script: bool = False
 
 
-def explain(argv: list[bytes], expected: Any, got: Any) -> Row | None:
+def explain(argv: list[bytes], expected: Any, got: Any, *, in_script: bool = False) -> Row | None:
     """Return the known difference that explains a mismatch, or None."""
-    return next((row for row in ROWS if row.covers(argv, expected, got)), None)
+    rows = (row for row in ROWS if in_script or not row.needs_script)
+    return next((row for row in rows if row.covers(argv, expected, got)), None)
 
 
 def _embedded(argv: list[bytes], expected: Any, got: Any) -> bool:
@@ -335,5 +338,6 @@ ROWS: Final = (
         "a script's result of 2**63",
         "Redis' conversion from Lua's double overflows to the smallest integer",
         _saturates,
+        needs_script=True,
     ),
 )

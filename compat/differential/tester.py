@@ -311,6 +311,8 @@ class DifferentialTester:
         expected: Any,
         got: Any,
         where: str = "reply",
+        *,
+        in_script: bool = False,
     ) -> None:
         if undefined.same(argv, expected, got):
             return
@@ -318,14 +320,14 @@ class DifferentialTester:
         called, several = inside(argv)
         if several and type(expected) is type(got) is list and len(expected) == len(got):
             for each, one, other in zip(called, expected, got, strict=False):
-                self._check_reply(follower, client, each, one, other, where)
+                self._check_reply(follower, client, each, one, other, where, in_script=True)
             return
         if called and not several:
             one, other = (_without_script(called[0], each) for each in (expected, got))
             if undefined.same(called[0], one, other):
                 return
-            row = differences.explain(called[0], one, other)
-        row = row or differences.explain(argv, expected, got)
+            row = differences.explain(called[0], one, other, in_script=True)
+        row = row or differences.explain(argv, expected, got, in_script=in_script)
         if follower.ours:
             row = None
         if row is None:

@@ -192,6 +192,9 @@ def test_comparison_rules_allow_undefined_behavior() -> None:
     assert differences.explain(asked, [[b"k", []]], flagged)
     assert not differences.explain(asked, [[b"other", []]], flagged)
     assert not differences.explain(asked, flagged, [[b"k", []]])
+    extremes = [b"DECR", b"k"], -(2**63), 2**63 - 1
+    assert differences.explain(*extremes, in_script=True)
+    assert not differences.explain(*extremes)
     assert len(differences.ROWS) <= 8
 
 

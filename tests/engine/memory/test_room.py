@@ -404,7 +404,8 @@ def test_a_process_without_memory_refuses_writes_and_goes_on(limited, name, argu
     while (reply := client(name, stored, *arguments)) == b"OK" or isinstance(reply, int):
         stored += 1
     assert reply.startswith(b"OOM")
-    assert client("DBSIZE") == stored + 1 > 200
+    assert client("DBSIZE") == stored + 1
+    assert stored * client("STRLEN", 0) > 50_000_000
 
 
 @pytest.mark.slow
