@@ -3,6 +3,7 @@
 // Several tabs share that storage. So whoever changes a value reads it just before, and keeps no copy.
 
 class Store {
+  /** @type {"localStorage" | "sessionStorage"} */
   #name;
   #unsaved = new Map(); // what the browser has refused to keep; it lasts as long as the page
 
