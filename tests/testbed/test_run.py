@@ -219,8 +219,11 @@ def test_replies_have_the_addresses_of_the_simulator() -> None:
 @pytest.mark.parametrize("name", ["SIGTERM", "SIGKILL"])
 def test_no_server_outlives_a_lab_that_ends_during_a_restart(name: str, tmp_path: Path) -> None:
     (tmp_path / "s.txt").write_text("nodes a\nat 10ms restart a\nend 1h")
+    os.mkfifo(tmp_path / "alive")  # The second server holds it open, until it ends.
+    server = os.open(tmp_path / "alive", os.O_RDONLY | os.O_NONBLOCK)
     (tmp_path / "server.sh").write_text(
-        'test -e started && echo hangs $$ && exec sleep 600\ntouch started\nexec redis-server "$@"'
+        f"test -e started && exec 3>{tmp_path}/alive && echo hangs now && exec sleep 600\n"
+        'touch started\nexec redis-server "$@"'
     )
     command = [sys.executable, "-um", "pyredis.tools.cli", "lab", "run", tmp_path / "s.txt"]
     command += ["--real", "--verbose", "--server", f"sh {tmp_path}/server.sh"]
@@ -229,8 +232,8 @@ def test_no_server_outlives_a_lab_that_ends_during_a_restart(name: str, tmp_path
     with subprocess.Popen(command, stdout=pipe, stderr=pipe, env=settings) as lab:
         try:
             assert lab.stdout is not None
-            line = next(line for line in lab.stdout if b" hangs " in line)
-            server = os.pidfd_open(int(line.split()[-1]))
+            assert any(b" hangs " in line for line in lab.stdout)
+            assert not select.select([server], [], [], 0)[0]
         finally:
             lab.send_signal(signal.Signals[name])
         lab.communicate()
