@@ -220,9 +220,9 @@ def test_a_new_primary_leaves_only_the_foreign_keys_in_transit() -> None:
     replica = Replica()
     replica.report("import:connecting")
     roles.become_replica(replica.cluster, add_known_node(replica.node, "c"))
-    assert replica.cluster.transit_slots == 1 << SLOT
+    assert replica.cluster.transit_slots == 1 << SLOT | 1 << slot_of(b"a")
     roles.become_replica(replica.cluster, replica.other)
-    assert not replica.cluster.transit_slots
+    assert replica.cluster.transit_slots == 1 << slot_of(b"a")
 
 
 def test_only_a_change_of_the_slots_in_transit_is_saved() -> None:
