@@ -341,10 +341,12 @@ class Cluster:
 
     def message(self, kind: int, body: Body = None, message_flags: int = 0) -> Message:
         """Build a bus message of type ``kind`` with our header and the flags ``message_flags``."""
-        message_flags |= EXT_DATA | PYREDIS | (PAUSED if self.manual_failover.is_pausing else 0)
-        return Message(
-            kind, self.header(), self.current_epoch, self.server.offset(), message_flags, body
-        )
+        offset = self.server.offset()
+        message_flags |= EXT_DATA | PYREDIS
+        # A replica without our keys has offset 0 too. So the pause first advances such an offset.
+        if self.manual_failover.is_pausing and (offset or not self.server.slots_with_keys()):
+            message_flags |= PAUSED
+        return Message(kind, self.header(), self.current_epoch, offset, message_flags, body)
 
     def send(
         self, nodes: Iterable[KnownNode], kind: int, body: Body = None, message_flags: int = 0

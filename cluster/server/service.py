@@ -51,7 +51,7 @@ from pyredis.node.context import DataContext
 from pyredis.node.node import DataNode
 from pyredis.node.shutdown import FAILED, ShutdownOptions
 from pyredis.protocol.resp import Error, PushReply, encode
-from pyredis.replication.downstream.timers import FAILOVER_PAUSE
+from pyredis.replication.downstream.timers import FAILOVER_PAUSE, PING
 from pyredis.replication.role import Hooks
 
 if TYPE_CHECKING:
@@ -285,6 +285,8 @@ class Service(StateMachineComponent):
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine
+        if not self.offset() and self.slots_with_keys():  # See ``Cluster.message``.
+            self.node.replication.primary.append_to_stream(PING)
         engine.unblocker.set_pause(
             FAILOVER_PAUSE, engine.monotonic_ms + action.duration_ms, all_commands=False
         )

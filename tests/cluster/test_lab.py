@@ -127,3 +127,18 @@ def test_an_erased_voter_counts_as_reached_only_in_redis(extensions: str, state:
         f"expect at 8s b1: CLUSTER INFO contains cluster_state:{state}\n"
         "end 9s\n"
     )
+
+
+def test_a_switch_waits_for_a_replica_that_has_not_synchronized() -> None:
+    """Without a replica or an AOF, a primary's offset stays 0."""
+    text = """
+        nodes n
+        config *: repl-diskless-sync-delay 3
+        at 2500ms a1: SET {b}k v
+        at 3s add-replica n to a1
+        at 4500ms n: CLUSTER FAILOVER
+        expect at 8s owner 0 == n
+        expect at 8s n: DBSIZE == 1
+        end 8s
+    """
+    run(text, cluster="cluster 3 x 1\n")
