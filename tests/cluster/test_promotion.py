@@ -433,7 +433,7 @@ def test_each_pause_holds_only_writes_and_lasts_five_seconds() -> None:
     node = Node("primary_a")
     for count, peer in enumerate((node.replica_a1, node.replica_a2)):
         peer.send(MFSTART)
-        assert peer.received(PING)[-1].message_flags & PAUSED
+        assert peer.ping().message_flags & PAUSED
         writer = node.waiting_client(*WRITE)
         node.wait(MANUAL_TIMEOUT_MS)
         assert node("EXISTS", KEY_A) == count
