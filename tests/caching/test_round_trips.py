@@ -3,6 +3,7 @@
 import pytest
 import redis.asyncio
 
+from pyredis.caching.scripts import DELETE_OLDER
 from tests.caching.helpers import broken
 
 KEYS = [f"key{number}" for number in range(200)]
@@ -10,14 +11,15 @@ KEYS = [f"key{number}" for number in range(200)]
 
 @pytest.fixture
 def sends(monkeypatch):
-    """A list that gets an item whenever a client sends scripts."""
+    """A list with an item for each sending of scripts, except those that a timer starts."""
     found = []
 
     def count(kind):
         send = kind.send_packed_command
 
         def counted(self, command, *args, **options):
-            if b"EVAL" in b"".join(command):
+            wire = b"".join(command)
+            if b"EVAL" in wire and DELETE_OLDER.digest.encode() not in wire:
                 found.append(command)
             return send(self, command, *args, **options)
 
