@@ -33,9 +33,10 @@ from pyredis.tools.console import exit_on_signals
 PYTHON_VERSION: Final = "3.14"
 TEST_PACKAGES: Final = ("pytest", "pytest-timeout", "colorama", "redis", "time-machine")
 TESTS: Final = "tests/platforms/test_end_to_end.py"
-QUICK_PYTHON_VERSION: Final = "3.11"  # newer ones copy files with a call that Wine 8 lacks
-# Newer releases need a DLL or a function that Wine 8 lacks.
-QUICK_LIMITS: Final = ("cryptography<43", "grimp<3.3", "numpy<2")
+# Wine 8 lacks functions that these two use. Python has a fallback for each.
+SITE_CUSTOMIZE: Final = "import _winapi, sys; del _winapi.CopyFile2; sys.modules['_wmi'] = None"
+QUICK_LIMITS: Final = ("cryptography<43",)  # Newer releases need a DLL that Wine 8 lacks.
+QUICK_OPTIONS: Final = ("-m", "not slow", "--ignore=tests/style")  # So does grimp, used there.
 LAB_RUNS: Final = (("first-failover",), ("cluster-failover", "--seed", "2"))
 LIMIT_S: Final = 900.0
 QUICK_LIMIT_S: Final = 3600.0
@@ -53,7 +54,8 @@ class Wine:
             **{name: value for name, value in os.environ.items() if not name.startswith("PYTHON")},
             "WINEPREFIX": str(self.folder / "prefix"),
             "WINEDEBUG": "-all",
-            "WINEDLLOVERRIDES": "mscoree,mshtml=;winedbg.exe=d",  # no installers, no crash dialog
+            # No installers and no crash dialog. numpy needs the C library that comes with Python.
+            "WINEDLLOVERRIDES": "mscoree,mshtml=;winedbg.exe=d;ucrtbase=n,b",
             "WINEPATH": f"Z:{self.base};Z:{self.base}/Library/bin",
             "PYTHONPATH": f"Z:{ROOT}",
             "PYTHONPYCACHEPREFIX": f"Z:{self.folder}/bytecode",
@@ -66,18 +68,18 @@ class Wine:
         # pip evaluates markers for this system, so it would look for a uvloop for Windows.
         packages = [*requirements("dev"), *QUICK_LIMITS] if self.is_quick else requirements()
         packages = [each for each in packages if "!= 'win32'" not in each] + [*TEST_PACKAGES]
-        version = QUICK_PYTHON_VERSION if self.is_quick else PYTHON_VERSION
-        if is_installed(self.folder, [version, *packages]):
+        if is_installed(self.folder, [PYTHON_VERSION, *packages]):
             return
         shutil.rmtree(self.folder, ignore_errors=True)
         print("Installing Python for Windows. This happens once and takes a minute or more.")
         run(["env", "CONDA_OVERRIDE_WIN=10", "micromamba", "create", "--quiet", "--yes",
              "--prefix", str(self.base), "--platform", "win-64", "--override-channels",
-             "--channel", "conda-forge", f"python={version}"])  # fmt: skip
+             "--channel", "conda-forge", f"python={PYTHON_VERSION}"])  # fmt: skip
+        (self.base / "Lib" / "sitecustomize.py").write_text(SITE_CUSTOMIZE)
         venv = self.python.parent.parent
         self.check(self.base / "python.exe", "-m", "venv", "--without-pip", f"Z:{venv}")
         run([sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip-version-check",
-             "--platform", "win_amd64", "--python-version", version, "--no-compile",
+             "--platform", "win_amd64", "--python-version", PYTHON_VERSION, "--no-compile",
              "--only-binary", ":all:", "--target", str(venv / "Lib" / "site-packages"),
              *packages])  # fmt: skip
         if self.is_quick:  # these tests need the metadata of pyredis, and its plugin for pytest
@@ -85,7 +87,7 @@ class Wine:
                  "--no-deps", "--no-compile", "--target", str(venv / "Lib" / "site-packages"),
                  str(ROOT)])  # fmt: skip
             shutil.rmtree(venv / "Lib" / "site-packages" / "pyredis")  # the checkout is tested
-        mark_installed(self.folder, [version, *packages])
+        mark_installed(self.folder, [PYTHON_VERSION, *packages])
 
     def check(self, program: Path, *arguments: str) -> str:
         """Run a Windows program and return its output. Raises subprocess.CalledProcessError."""
@@ -127,7 +129,7 @@ class Wine:
 def run_tests(wine: Wine, arguments: Sequence[str]) -> bool:
     """Run the chosen tests on Windows, and return whether they passed."""
     with tempfile.TemporaryDirectory(prefix="wine-") as folder:
-        options = ["-m", "not slow"] if wine.is_quick else [TESTS, "--noconftest", "-vv"]
+        options = [*QUICK_OPTIONS] if wine.is_quick else [TESTS, "--noconftest", "-vv"]
         options += ["-p", "no:cacheprovider", f"--basetemp=Z:{folder}"]
         options += ["--timeout=300", "--tb=short", "--durations=10", *arguments]
         with wine.start(wine.python, "-m", "pytest", *options) as process:
