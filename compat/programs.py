@@ -40,10 +40,10 @@ from pyredis.tools.console import exit_on_signals
 JOBS: Final = Path(__file__).parent / "jobs"
 JOB_S: Final = 60
 PYTHON: Final = (
-    *("rq==3.0.0", "celery[redis]==5.7.0", "huey==3.5.4", "django==5.2.19"),
+    *("rq==3.1.0", "celery[redis]==5.7.0", "huey==3.6.3", "django==6.1.4"),
     "redis==8.1.0",  # with 8.2, an rq worker that quits can wait a minute for its Pub/Sub thread
 )
-NODE: Final = ("ioredis@6.0.0", "redis@6.3.1")
+NODE: Final = ("ioredis@6.2.0", "redis@6.4.0")
 
 
 @dataclass(frozen=True)
@@ -66,7 +66,7 @@ PROGRAMS: Final = {
     "celery-traffic": Program("celery_traffic.py"),
     "django-traffic": Program("django_traffic.py"),
     "limits-traffic": Program("limits_traffic.py", "limits", ("limits[redis]==5.8.0",)),
-    "bullmq-traffic": Program("bullmq_traffic.js", "bullmq", ("bullmq@6.9.0", "ioredis@6.0.0")),
+    "bullmq-traffic": Program("bullmq_traffic.js", "bullmq", ("bullmq@6.9.14", "ioredis@6.2.0")),
 }
 
 

@@ -13,7 +13,7 @@ import redis
 
 from compat.bugs.program import Program, Site, program
 
-PACKAGES: Final = ("redis==8.1.0", "rq==3.1.0", "limits==5.8.0", "python-redis-lock==4.0.1")
+PACKAGES: Final = ("redis==8.2.1", "rq==3.1.0", "limits==5.8.0", "python-redis-lock==4.0.1")
 LIBRARIES: Final[list[Program]] = []
 
 

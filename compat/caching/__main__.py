@@ -44,7 +44,7 @@ from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
 PACKAGES: Final = (
-    *("redis==8.1.0", "fastapi==0.168.5", "uvicorn==0.58.0", "django==5.2.19", "gunicorn==27.0.1"),
+    *("redis==8.2.1", "fastapi==0.171.0", "uvicorn==0.59.1", "django==6.1.4", "gunicorn==27.0.1"),
 )
 SERVERS: Final = {
     "fastapi": "uvicorn --workers 3 --log-level warning --port {port} fastapi_app:application",
