@@ -26,6 +26,7 @@ from typing import Final, NamedTuple
 from compat.environments import (
     Outcomes,
     cache,
+    conda_environment,
     new_server,
     pytest_outcomes,
     python_environment,
@@ -68,7 +69,9 @@ class Library(NamedTuple):
 
     def python(self) -> Path:
         """Return an interpreter that has the library, installing it if necessary."""
-        return python_environment(self.environment, f"{_PYTEST} {self.packages}".split())
+        # sql-redis, which redisvl's tests need, refuses Python 3.14.
+        base = conda_environment("python-3.13", ["python=3.13"]) / "bin" / "python"
+        return python_environment(self.environment, f"{_PYTEST} {self.packages}".split(), str(base))
 
 
 LIBRARIES: Final = {
@@ -110,7 +113,8 @@ def run_library(library: Library, source: Path, selection: str) -> Outcomes:
             "REDISVL_TEST_SVS": "1",
             "PATH": os.pathsep.join([str(python.parent), os.environ["PATH"]]),
         }
-        arguments = [*_PYTEST_OPTIONS.split(), "-k", selection, library.tests]
+        # The checkout's own plugin needs a newer Python than this one.
+        arguments = [*_PYTEST_OPTIONS.split(), "-pno:pyredis", "-k", selection, library.tests]
         return pytest_outcomes(python, Path(folder), arguments, environment)
 
 
