@@ -11,6 +11,7 @@ is imported into this process.
 from __future__ import annotations
 
 import json
+import multiprocessing
 import os
 import re
 import shutil
@@ -20,6 +21,7 @@ import tarfile
 import tempfile
 import tomllib
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from typing import Final
 
@@ -48,6 +50,11 @@ def reference_command() -> tuple[str, ...]:
 def new_server(program: local.Program, *options: str) -> local.LocalServer:
     """Return a server without snapshots, in the UTC time zone; it is not started yet."""
     return local.LocalServer("--save", "", *options, program=program, env={"TZ": "UTC"})
+
+
+def process_pool(workers: int) -> ProcessPoolExecutor:
+    """Return a pool that forks. Other workers would not find a function of a ``__main__.py``."""
+    return ProcessPoolExecutor(workers, multiprocessing.get_context("fork"))
 
 
 def _cache_path() -> Path:

@@ -18,11 +18,10 @@ from __future__ import annotations
 import argparse
 import shlex
 import sys
-from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import Final
 
-from compat.environments import redis_server
+from compat.environments import process_pool, redis_server
 from compat.lifetimes.run import Contestant, run
 from compat.lifetimes.verdict import TOLERANCES, Gap, widest_gaps
 from compat.lifetimes.workload import draw
@@ -79,7 +78,7 @@ def main() -> int:
     other = reference if options.itself else tuple(options.program)
     agreed = 0
     largest = dict.fromkeys(TOLERANCES, 0.0)
-    with ProcessPoolExecutor(options.jobs) as pool:
+    with process_pool(options.jobs) as pool:
         results = pool.map(partial(compare, reference, other), options.seeds)
         for seed, gaps in zip(options.seeds, results, strict=True):
             agreed += report(seed, gaps, is_verbose=options.verbose)

@@ -26,11 +26,12 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Iterator
-from concurrent.futures import ProcessPoolExecutor, as_completed
+from concurrent.futures import as_completed
 from fnmatch import fnmatch
 from functools import partial
 from pathlib import Path
 
+from compat.environments import process_pool
 from compat.scenarios import recording
 from compat.scenarios.cases import Case, cases, make_case
 from compat.scenarios.known import KNOWN
@@ -48,7 +49,7 @@ def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
     """Run on Redis what the recording lacks, or all if ``is_fresh``; drop what no case has."""
     texts = {case.name: case.text for case in cases()}
     kept = {name: each for name, each in recording.load().items() if texts.get(name) == each.text}
-    with ProcessPoolExecutor(jobs) as pool:
+    with process_pool(jobs) as pool:
         running = {
             pool.submit(sample_redis, case.text, with_steps=case.has_steps): case
             for case in chosen
@@ -67,7 +68,7 @@ def record(chosen: list[Case], is_fresh: bool, jobs: int) -> None:
 
 def sample_ours(chosen: list[Case], options: argparse.Namespace) -> Iterator[list[Run]]:
     """Yield the runs of pyredis for each scenario, in order, and run several at a time."""
-    with ProcessPoolExecutor(options.jobs or _JOBS) as pool:
+    with process_pool(options.jobs or _JOBS) as pool:
         yield from pool.map(partial(_sample, options), chosen)
 
 

@@ -23,7 +23,6 @@ import subprocess
 import sys
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from typing import Final
 
@@ -32,6 +31,7 @@ from compat.bugs.failovers.groups import FAILS, SITES, Event, meet
 from compat.bugs.failovers.places import PLACES
 from compat.bugs.failovers.programs import RETRIES_S, ROLES, Program
 from compat.bugs.failovers.scripts import PACKAGES, SCRIPTS, run_script
+from compat.environments import process_pool
 
 _PROGRAMS: Final = [
     Program(role, place, retries)
@@ -148,7 +148,7 @@ def main() -> int:
     cases: dict[str, Counts] = defaultdict(lambda: defaultdict(Counter))
     busy_runs = options.runs // 4
     for runs, busy in (options.runs - busy_runs, 0), (busy_runs, 2):
-        with _busy_processes(busy), ProcessPoolExecutor(_GROUPS_AT_ONCE) as pool:
+        with _busy_processes(busy), process_pool(_GROUPS_AT_ONCE) as pool:
             futures = [(side, pool.submit(each, side)) for each in trials * runs for side in SITES]
             for number, (side, future) in enumerate(futures, 1):
                 for name, facts in future.result().items():
