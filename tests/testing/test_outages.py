@@ -9,6 +9,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -223,6 +224,25 @@ def test_the_runner_of_anyio_is_no_other_task(tmp_path: Path) -> None:
         "    pyredis_raft.failover()\n"
     )
     subprocess.run([sys.executable, "-m", "pytest"], cwd=tmp_path, check=True)
+
+
+def test_async_settle_lets_the_loop_see_closed_connections(monkeypatch) -> None:
+    def submit_too_fast(_executor, function, *args):
+        done = Future()
+        done.set_result(function(*args))
+        return done
+
+    async def main(group: RaftGroup) -> None:
+        client = group.async_client()
+        await client.set("key", "value")
+        group.primary.restart()
+        with monkeypatch.context() as patches:  # as on a busy machine
+            patches.setattr(ThreadPoolExecutor, "submit", submit_too_fast)
+            await group.async_settle()
+        assert await client.get("key") == b"value"
+
+    with RaftGroup(members=1) as group:
+        asyncio.run(main(group))
 
 
 def test_a_cancelled_failover_lets_the_clock_run_again() -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import datetime
+from asyncio import sleep as async_sleep
 from collections.abc import Callable, Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from os import urandom
@@ -452,18 +453,16 @@ class InProcessGroup(Closing):
             UsageError: The group has been closed, or cannot recover.
             ImportError: A ``speed`` needs time-machine, which is not installed.
         """
-        loop = asyncio.get_running_loop()
         reasons = self._until(self._why_unsettled)
-        # A thread does the sleeping, because freezegun stops the timers of the event loop.
         with ThreadPoolExecutor(1) as sleeper, contextlib.closing(reasons):
             while True:
                 with self._changing():
                     if next(reasons, None) is None:
                         break
                     wait_s = self._runtime.step_at_speed()
-                await loop.run_in_executor(sleeper, sleep, wait_s)
+                await _pause(sleeper, wait_s)
             # The loop must also see which connections the last step has closed.
-            await loop.run_in_executor(sleeper, sleep, 0.001)
+            await _pause(sleeper, 0.001)
 
     # Faults
 
@@ -614,3 +613,12 @@ def _add_credentials(settings: dict[str, Any]) -> tuple[str, ...]:
         settings.setdefault("masterauth", settings["requirepass"])
         return "default", str(settings["requirepass"])
     return ()
+
+
+async def _pause(sleeper: ThreadPoolExecutor, seconds: float) -> None:
+    """Sleep in a thread, because freezegun stops the timers of the event loop."""
+    await asyncio.get_running_loop().run_in_executor(sleeper, sleep, seconds)
+    # If the thread was done before it was awaited, the loop has not run. It needs a turn to poll
+    # the sockets, one to call their readers, and one to tell a stream of a lost connection.
+    for _ in range(3):
+        await async_sleep(0)
