@@ -12,7 +12,7 @@ from pyredis.cluster.model.slots import SLOTS, of, slot_of
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import decode, encode
-from pyredis.testing.connections import unbind_locks
+from pyredis.testing.connections import client_parameters, unbind_locks
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.groups.group import (
@@ -390,7 +390,12 @@ class Cluster(InProcessGroup):
         """Complete the options of a cluster client, which passes some on to other classes."""
         options = self._nodes[0]._client_options([library.RedisCluster, *passed_to], options)
         startup_nodes = [library.ClusterNode(node.host, node.port) for node in self._nodes]
-        return {"startup_nodes": startup_nodes} | options
+        defaults: dict[str, Any] = {"startup_nodes": startup_nodes}
+        # Since 8.2, redis-py asks for the slots at most once in a real second. That second is over
+        # after a real failover, but not after one whose time the cluster has skipped.
+        if "topology_refresh_min_interval" in client_parameters(library.RedisCluster):
+            defaults["topology_refresh_min_interval"] = 0
+        return defaults | options
 
     # The state of the cluster
 
