@@ -111,8 +111,9 @@ def _relay(listener: socket.socket, server: Server, has_ended: Callable[[], bool
 
 
 def _is_skipped(argv: Request) -> bool:
-    """Return whether a request is QUIT, or redis-py's test for a feature that Redis lacks."""
-    return argv[0].upper() == b"QUIT" or argv[:2] == [b"CLIENT", b"MAINT_NOTIFICATIONS"]
+    """Return whether a request is QUIT, or a client's test for a feature that Redis lacks."""
+    words = [word.upper() for word in argv[:2]]
+    return words[0] == b"QUIT" or words == [b"CLIENT", b"MAINT_NOTIFICATIONS"]
 
 
 class Tap:
