@@ -14,7 +14,9 @@ from pyredis.protocol.client.blocking import Target as Address
 from pyredis.testing.server import issue_certificate
 
 _READY_S: Final = 60.0
-_SPARE_BYTES: Final = 4 << 20  # the room for data on a server that evicts
+# The room for data on a server that evicts. With 4 MiB, Redis is full while it doubles its tables
+# at 16,384 keys, and then it sometimes refuses a write.
+_SPARE_BYTES: Final = 5 << 20
 
 
 @dataclass(frozen=True)
