@@ -101,8 +101,12 @@ PROJECTS: Final = (
         "4.4.0",
         ["pytest-django", "pyyaml", "time-machine", "beautifulsoup4"],
         [
-            f"scheduler/tests/test_{name}"
-            for name in ("worker", "redis_models.py", "job_decorator.py", "queue_getters.py")
+            *(
+                f"scheduler/tests/test_{name}"
+                for name in ("worker", "redis_models.py", "job_decorator.py", "queue_getters.py")
+            ),
+            # It fails with fakeredis too, and leaves a thread that keeps pytest alive for 1,000 s.
+            "-k=not test_job_decorator_delay_with_param_worker_thread",
         ],
         environment={"FAKEREDIS": "True", "DJANGO_SETTINGS_MODULE": "compat.jobs.django_settings"},
     ),
