@@ -23,6 +23,7 @@ from pyredis.caching import (
     UnavailableError,
     cached,
 )
+from pyredis.caching.reading import Reading
 from tests.caching.helpers import (
     assert_second_tier_follows,
     broken,
@@ -68,13 +69,22 @@ def test_concurrent_callers_share_one_load(server, new_cache):
         assert list(pool.map(lambda _: cache.get("k", slow), range(4))) == [1] * 4
 
 
-def test_callers_without_redis_share_only_a_load_that_began_after_their_calls(server, new_cache):
-    cache, loads = new_cache(server), []
+def test_callers_without_redis_share_only_a_load_that_began_after_their_calls(
+    server, new_cache, monkeypatch
+):
+    cache, loads, waiting = new_cache(server), [], set()
     server.kill()
+    pause = Reading._pause
+
+    def watched_pause(self, request):
+        waiting.add(request)
+        return pause(self, request)
+
+    monkeypatch.setattr(Reading, "_pause", watched_pause)
 
     def slow():
         loads.append(None)
-        eventually(lambda: cache.stats["bypassed"] >= 4)
+        eventually(lambda: len(waiting) == 3)
         return len(loads)
 
     with ThreadPoolExecutor(4) as pool:
