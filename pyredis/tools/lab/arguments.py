@@ -8,7 +8,7 @@ import re
 from pyredis.lab.scenario.model import SEED_MAX
 from pyredis.lab.scenario.tokenizer import parse_time
 
-type Commands = "argparse._SubParsersAction[argparse.ArgumentParser]"
+type Commands = argparse._SubParsersAction[argparse.ArgumentParser]
 
 SEED_HELP = "the random seed (default: that of the scenario, or 1)"
 

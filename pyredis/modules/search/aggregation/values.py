@@ -16,7 +16,7 @@ from pyredis.protocol.resp import Error
 if TYPE_CHECKING:
     from pyredis.protocol.resp import Reply
 
-type Value = "float | bytes | tuple[Value, ...] | None"
+type Value = float | bytes | tuple[Value, ...] | None
 
 _NUMBER_BYTES_MAX: Final = 512
 
