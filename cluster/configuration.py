@@ -9,8 +9,6 @@ is that of Redis, so either server can start from the other's file. It is not me
 Votes and epochs must not be lost; the rest could be learned again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

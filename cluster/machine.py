@@ -19,8 +19,6 @@ sent:
     perform(machine.finish())
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import TYPE_CHECKING, Final
 

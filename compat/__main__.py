@@ -27,8 +27,6 @@ These are not compared:
   ``tests/compat/test_newer_servers.py`` checks that they replicate to and from Redis 8.8.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

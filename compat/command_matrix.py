@@ -11,8 +11,6 @@ The third column says how the command is tested: by the harness, if the generato
 the harness sends it itself, as for transactions), or otherwise only by this project's own tests.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from typing import Final

@@ -13,8 +13,6 @@ pyredis.testing.** Some tests depend on timing, so those that break the rule are
 and as passed only if all of its cases that pass with fakeredis do.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import re

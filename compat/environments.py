@@ -8,8 +8,6 @@ is imported into this process.
 ``python -m compat.environments`` installs the release of Redis with which replies are compared.
 """
 
-from __future__ import annotations
-
 import json
 import multiprocessing
 import os

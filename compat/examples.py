@@ -6,8 +6,6 @@ it prints the expected output given in its ``#`` comment, and fails after ``TIME
 seconds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

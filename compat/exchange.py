@@ -9,8 +9,6 @@ the state that a digest leaves out. Last, Redis must find the nearest neighbors 
 pyredis has built.
 """
 
-from __future__ import annotations
-
 import argparse
 import shutil
 from collections.abc import Iterator, Sequence

@@ -13,8 +13,6 @@ with which result. Clients go on to a new object from time to time, because the 
 exponential in the number of operations without a reply. All objects are read once more at the end.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator
 from random import Random

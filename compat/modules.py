@@ -10,8 +10,6 @@ other test is named in ``DIFFERENCES``.** A test does not apply if its suite ski
 because of the server's version, or if the other suite expects the opposite (``DISPUTED``).
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import re

@@ -10,8 +10,6 @@ What is missing is refused. Before you add an entry, find out whether a well-kno
 refusal and goes on, as ``redis-cli --ldb`` would after an error to SCRIPT DEBUG.
 """
 
-from __future__ import annotations
-
 import re
 import string
 import subprocess

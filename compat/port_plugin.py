@@ -1,7 +1,5 @@
 """A pytest plugin that redirects the fixed port of fakeredis' test suite to ``COMPAT_PORT``."""
 
-from __future__ import annotations
-
 import os
 from typing import Any, Final
 

@@ -14,8 +14,6 @@ server, a one-minute timeout, and its own process group, which is killed afterwa
 any workers.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import signal

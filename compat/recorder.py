@@ -5,8 +5,6 @@ appends one JSON line per test to the file named by ``COMPAT_RECORD``: the test 
 ``failed`` or ``skipped``; and the reason. If a run is aborted, the file is complete up to then.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

@@ -8,8 +8,6 @@ Maps, sets and pushes hold a flat list. The parser works on whole buffers and ra
 if the buffer ends early; the caller then reads more bytes and retries.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 NULL_ARRAY: Final = ("*", None)

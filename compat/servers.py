@@ -9,8 +9,6 @@ Each client has one connection to each follower. Three more belong to the harnes
 data, one the keyspace events, and one prepares and observes the server.
 """
 
-from __future__ import annotations
-
 import random
 import re
 import time

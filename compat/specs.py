@@ -5,8 +5,6 @@ the formulas in its complexity are compared. Subcommands are compared under thei
 Valkey's options are left out.
 """
 
-from __future__ import annotations
-
 import re
 from functools import cache
 from pathlib import Path

@@ -23,8 +23,6 @@ counts cases. The last line counts each test once, and as passed only if pyredis
 cases that Redis passes.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import json

@@ -12,8 +12,6 @@ Run nothing with ``nice`` meanwhile: while such a process runs, a server under W
 ten times as long to start, and the tests time out.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -10,8 +10,6 @@ It decodes with the independent parser of ``replies.py``, never with that of
 Bulk strings, integers, arrays, booleans and null are bytes, int, list, bool and None.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -7,8 +7,6 @@ This module imports almost nothing at the top. Startup time is mostly imports, a
 them should end the process immediately and without a traceback, as it would a C program.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

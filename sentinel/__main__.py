@@ -3,8 +3,6 @@
 Most imports are deferred into ``main``; ``pyredis/__main__.py`` explains why.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Sequence

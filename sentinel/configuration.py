@@ -12,8 +12,6 @@ Every file that is written can be read again. Without ``resolve-hostnames`` it h
 only, even for servers that have announced a name (``identity.is_usable``).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from decimal import Decimal

@@ -1,7 +1,5 @@
 """Fixtures shared by all tests, and the checks of what a test needs from its system."""
 
-from __future__ import annotations
-
 from tests.requirements import exit_unless_installed
 
 exit_unless_installed()  # The imports below need the packages.

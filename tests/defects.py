@@ -6,8 +6,6 @@ timer or rule in question had crashed. A test that causes such an exception has 
 them use other processes, or the simulator, which has this check itself.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 

@@ -3,8 +3,6 @@
 The boxes are the layers of the import contract, and the texts are the packages' docstrings.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

@@ -1,7 +1,5 @@
 """Stops pytest with one line if a package is missing, before hundreds of imports fail."""
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from importlib import metadata

@@ -1,7 +1,5 @@
 """A sample of the inputs of ``tests.soak.costs``, with limits that slow machines also meet."""
 
-from __future__ import annotations
-
 import time
 from contextlib import closing
 

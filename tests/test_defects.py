@@ -1,7 +1,5 @@
 """A test fails if its server has survived an unexpected exception."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.defects import forbidding_defects

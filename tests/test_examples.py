@@ -4,8 +4,6 @@ Examples that show how to drive a state machine leave the driver to the reader. 
 one that delivers only clock ticks and stops after a short time.
 """
 
-from __future__ import annotations
-
 import random
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What ``make`` prints before anything is installed."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

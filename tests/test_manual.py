@@ -1,7 +1,5 @@
 """The commands of the README and of the manual work, and print what the pages show."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shutil

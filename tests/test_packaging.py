@@ -1,7 +1,5 @@
 """What the package tells those who install it. ``make dist`` checks the wheel and the sdist."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

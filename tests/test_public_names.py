@@ -1,7 +1,5 @@
 """The tables of docs/stability.md have all stable names, and no others."""
 
-from __future__ import annotations
-
 import re
 import tomllib
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """The generated reference pages of the manual."""
 
-from __future__ import annotations
-
 import re
 import runpy
 import sys

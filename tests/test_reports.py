@@ -16,8 +16,6 @@ After an intended change, ``make rewrite`` rewrites the output in the files. Che
 every line of the difference: it is what operators and their tools will see.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 ARCHITECTURE.md lists the other second forms, and the tests that compare them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import cache
 from random import Random

@@ -1,7 +1,5 @@
 """The shop in examples/shop survives the death of its Redis primary."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The computed sizes of objects are those that the interpreter reports."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """Every text format, saved as editors and Windows save it, gives the result of the clean file."""
 
-from __future__ import annotations
-
 import errno
 import io
 import random

@@ -1,7 +1,5 @@
 """The tiers together have every test exactly once, and the scripts run every tier."""
 
-from __future__ import annotations
-
 import ast
 import json
 import os

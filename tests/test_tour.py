@@ -1,7 +1,5 @@
 """The functions of docs/tour.md are called in the order in which the tour visits them."""
 
-from __future__ import annotations
-
 import re
 import socket
 import sys

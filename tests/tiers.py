@@ -4,8 +4,6 @@ A test is in exactly one tier, which ``tier_of`` chooses by what the test protec
 this folder says which command runs which tier.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from pathlib import Path

@@ -8,8 +8,6 @@ hash of the trace, which covers every byte sent and every line logged.
     python -m tests.traces | diff before.txt -
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Iterator
 from pathlib import Path

@@ -10,8 +10,6 @@ stop following that address. A replica accepts a full sync only while its primar
 bus, where its ID shows. A node that announces a host name is also looked up by that name.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.timers import NEVER

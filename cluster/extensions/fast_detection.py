@@ -11,8 +11,6 @@ all reports. Redis nodes answer too, but their own timeout starts later. A node 
 returns or joins also serves sooner.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.timers import NEVER, next_retry_ms

@@ -9,8 +9,6 @@ no vote that is not on disk. After a restart its file may lack its latest claim,
 from one of its replicas. ``cluster-config-save-behavior sync`` makes it exit all the same.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model import slots

@@ -21,8 +21,6 @@ resharding that claim can be early, late or second-hand, and the keys exist nowh
 Also, the target of an atomic move waits for its replicas (``migration/target.py``).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.base.timers import NEVER

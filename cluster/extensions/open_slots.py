@@ -11,8 +11,6 @@ has moved and the primary died before it deleted the keys, the successor does th
 of the source wins a moved slot back, the target imports it again, until the source releases it.
 """
 
-from __future__ import annotations
-
 from struct import Struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 

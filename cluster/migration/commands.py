@@ -10,8 +10,6 @@ its subcommands a session may run depends on who is at its other end:
 ``pyredis/commands/server/cluster.py`` declares the commands.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import TYPE_CHECKING, Final
 

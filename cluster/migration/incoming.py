@@ -6,8 +6,6 @@ decides when a key or a field has expired. Unlike a replica, the target is a pri
 the commands to its own replicas and its AOF as usual.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.protocol.client.replies import Failure, ReplyReader

@@ -13,8 +13,6 @@ The first ACK after the buffer reveals the error, because its offset lies inside
 A pyredis target counts only complete commands, so its excess is 0.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 

@@ -4,8 +4,6 @@
 to the log, like those of ``model/events.py``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from typing import ClassVar, NamedTuple

@@ -8,8 +8,6 @@ The feed begins in the same step as the child process. So each write is either i
 in the stream, and never in both.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING, Final
 

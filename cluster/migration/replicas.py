@@ -21,8 +21,6 @@ inherit these slots. With its new epoch it would win them back empty, and the ta
 the only copy of their keys.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages

@@ -8,8 +8,6 @@ This module also decides which slots are hidden (``Keyspace.hidden_slots``): tho
 imported, and those that are being trimmed. The keyspace knows nothing else about a migration.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections import deque
 from typing import TYPE_CHECKING, Final

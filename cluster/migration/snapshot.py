@@ -13,8 +13,6 @@ Differs from Redis, which also uses RESTORE for small hashes, lists, sets and so
 would take about twice as long as their commands.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.server import keys

@@ -31,8 +31,6 @@ waiting for the target, and counts the timeout from the start of the pause. Ther
 merely slow claims too late. Here it makes the pause longer, and nothing is lost.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Tick

@@ -35,8 +35,6 @@ value that this node cannot store is not lost. An attempt also fails if its sour
 replaced, and if the handshake takes longer than ``repl-timeout``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, Final
 

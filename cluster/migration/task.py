@@ -5,8 +5,6 @@ leaves the slots with the source, and the target begins the next one from scratc
 when an attempt completes, or when it is canceled. A node has at most one task that has not ended.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import TYPE_CHECKING, ClassVar, Final
 

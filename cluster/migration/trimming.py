@@ -11,8 +11,6 @@ them, and therefore finish the deletion first: a snapshot, and a new write to on
 Redis: ``asmActiveTrimCycle``. Differs from Redis: it usually hands whole slots to a thread instead.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.migration.outcomes import SlotsTrimmed

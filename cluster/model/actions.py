@@ -5,8 +5,6 @@ precedes every send: a vote must be on disk before it is given, or a restarted n
 in one epoch. ``Persist.then`` holds the packets that depend on a successful write.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyredis.base.interfaces.machine import Action as LinkAction

@@ -4,8 +4,6 @@
 empty with ``none``. An extension overrides some of these methods, whose defaults change nothing.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, ClassVar
 
 from pyredis.base.timers import NEVER

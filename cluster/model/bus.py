@@ -7,8 +7,6 @@ Only this module knows how messages are transported. The rules call ``cluster.se
 messages from ``rules/dispatch.py``, so they would work with another transport.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final

@@ -9,8 +9,6 @@ Nodes are given by ID, slots as ranges such as ``"0-5460 5462"``, durations in m
 event describes the view of the node that emits it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import ClassVar

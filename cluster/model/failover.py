@@ -4,8 +4,6 @@ The rules for an ``Election`` are in ``rules/election.py``, and those for a ``Ma
 ``rules/manual_failover.py``.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import TYPE_CHECKING, Final
 

@@ -5,8 +5,6 @@ current epoch and its replication offset. So a message of any type updates the r
 the sender.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

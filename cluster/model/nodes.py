@@ -10,8 +10,6 @@ unanswered PING. One ``cluster-node-timeout`` later the node is flagged PFAIL (`
 Times are on the monotonic clock, and None if the event has not happened.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 

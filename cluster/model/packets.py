@@ -22,8 +22,6 @@ open.
 Source: the Redis cluster specification, and the packets of redis-server 7.0 and 8.6.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterator
 from functools import lru_cache

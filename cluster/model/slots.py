@@ -5,8 +5,6 @@ intersection of two sets, ``a | b`` their union, and ``without(a, b)`` their dif
 the bitmap takes 2048 bytes, lowest slot first.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Iterator
 from functools import cache

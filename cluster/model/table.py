@@ -1,7 +1,5 @@
 """Slot ownership, indexed both ways: ``table.owners[slot]`` and ``node.slots``."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.cluster.model.slots import SLOTS, ranges

@@ -7,8 +7,6 @@ A cluster has no authoritative state, only the view of each node. ``Cluster`` ho
 values derived from them can be cached.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterable
 from hashlib import sha1

@@ -4,8 +4,6 @@ Each function applies the change and returns the reply, or raises Redis' error a
 Any write of ``nodes.conf`` that is due happens before the reply is sent.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from typing import TYPE_CHECKING, Final
 

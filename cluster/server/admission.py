@@ -13,8 +13,6 @@ and scripts with a shebang, are limited to one slot unless they have the flag
 (``service.py``).
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model.slots import slot_of

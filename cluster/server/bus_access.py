@@ -13,8 +13,6 @@ a client stays logged in, so a password can change while the cluster runs.
     none of these                          is admitted
 """
 
-from __future__ import annotations
-
 import hmac
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final

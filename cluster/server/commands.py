@@ -5,8 +5,6 @@ entries working handlers, mostly the functions of ``admin.py`` and ``status.py``
 a command causes are performed before its reply is sent.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from functools import partial

@@ -5,8 +5,6 @@ met, so it names the one thing that has to change. Nothing is decided here: reas
 counts come from the functions that the rules use.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 

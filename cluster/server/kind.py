@@ -1,7 +1,5 @@
 """The cluster node as a kind of server, for ``build_node`` (``pyredis/server/assembly.py``)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.cluster import configuration

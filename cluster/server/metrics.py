@@ -1,7 +1,5 @@
 """A cluster node's Prometheus metrics: CLUSTER INFO, and the failovers that promoted this node."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The cluster node as a process: a data server with a bus listener and a ``nodes.conf``."""
 
-from __future__ import annotations
-
 import os
 from ipaddress import ip_address
 from typing import TYPE_CHECKING

@@ -6,8 +6,6 @@ It never rejects a request: the rest go through the full check. It is immutable;
 ``admission.py`` builds a new one.
 """
 
-from __future__ import annotations
-
 from binascii import crc_hqx
 from collections.abc import Sequence
 from functools import lru_cache

@@ -15,8 +15,6 @@ Nothing is encrypted, and addresses are not covered. Against someone who can rea
 traffic between two nodes, use ``tls-cluster``.
 """
 
-from __future__ import annotations
-
 import hmac
 from typing import TYPE_CHECKING, Final, NamedTuple
 

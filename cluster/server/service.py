@@ -9,8 +9,6 @@ Actions are performed in order. ``nodes.conf`` is written at most once per batch
 any packet or reply is sent.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.base.interfaces.machine import Persist

@@ -5,8 +5,6 @@ shard, and is complete again once the replication link has been up. A replica th
 primary of the same shard keeps its copy.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -18,8 +18,6 @@ primary with persistence therefore asks only a replica that has fsynced the whol
 it saves. ``shutdown-timeout`` limits the whole procedure.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import messages

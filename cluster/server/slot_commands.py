@@ -8,8 +8,6 @@ after a failover or a migration, the slot starts again. As with SCAN, a key that
 the iteration is returned at least once, unless MIGRATE has moved it out of a slot that is open.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ They are measured only with ``cluster-slot-stats-enabled``, since the measuring 
 command (see ``pyredis/engine/calls.py``).
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING
 

@@ -1,7 +1,5 @@
 """The read-only CLUSTER subcommands. Each handler returns the reply."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
 from typing import TYPE_CHECKING

@@ -15,8 +15,6 @@ compared with a single Redis server. pyredis' Sentinels have a failure timeout o
 and those of Redis 2 s of real time.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

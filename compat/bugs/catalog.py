@@ -4,8 +4,6 @@ A call such as ``site.lose_reply`` is the fault that somebody who knows the bug 
 Without these calls, each function is a test of the normal case.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import threading

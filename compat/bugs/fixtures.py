@@ -1,7 +1,5 @@
 """The servers and groups of ``pyredis.testing`` as sites for the programs."""
 
-from __future__ import annotations
-
 import contextlib
 import uuid
 from collections.abc import Iterator

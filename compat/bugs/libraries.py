@@ -3,8 +3,6 @@
 Each uses a client with redis-py's defaults, as ``redis.Redis(host, port)`` has them.
 """
 
-from __future__ import annotations
-
 import importlib
 import math
 from typing import Any, Final

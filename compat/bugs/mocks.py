@@ -10,8 +10,6 @@ JSON, so there the expected reply is a constant. gevent cannot be undone, and is
 own environment.
 """
 
-from __future__ import annotations
-
 import _socket
 import argparse
 import contextlib

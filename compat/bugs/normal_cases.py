@@ -1,7 +1,5 @@
 """The normal case of each program, which ``python -m compat.bugs`` gives to the fault search."""
 
-from __future__ import annotations
-
 import pytest
 
 from compat.bugs.catalog import PROGRAMS

@@ -1,7 +1,5 @@
 """The interface between a program and its *site*, the server or group on which it runs."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

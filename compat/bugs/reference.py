@@ -3,8 +3,6 @@
 Nothing here uses ``pyredis.testing``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -17,8 +17,6 @@ checks use only what the users see, and none of the library's counters:
 The exit status is 1 if any of this does not hold.
 """
 
-from __future__ import annotations
-
 import argparse
 import http.client
 import itertools

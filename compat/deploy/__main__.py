@@ -24,8 +24,6 @@ The parts kubernetes-* need kubectl, openssl, and a cluster with the image of ku
 One host is enough. Each part uses six new volumes and a namespace of its own, which it deletes.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

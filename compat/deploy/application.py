@@ -6,8 +6,6 @@ client. A round counts which of its keys exist, writes them all, and prints that
 since it also runs in a container.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

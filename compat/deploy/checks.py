@@ -3,8 +3,6 @@
 Commands run in the working directory, which has a copy of ``deploy/`` that a check may change.
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The checks of the Compose files and of the proxies, under ``docker compose``."""
 
-from __future__ import annotations
-
 import os
 import socket
 from collections.abc import Iterable

@@ -7,8 +7,6 @@ budgets and the autoscaler's minimum. It cannot check scaling by memory, or the 
 This must run as root in new network and PID namespaces, with which the programs end.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

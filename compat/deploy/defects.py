@@ -1,7 +1,5 @@
 """Defects that are planted in a copy of ``deploy/``, to show that the checks can fail."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 

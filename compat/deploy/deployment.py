@@ -1,7 +1,5 @@
 """A started deployment: its services, and what the scenarios can do with them."""
 
-from __future__ import annotations
-
 import shutil
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence

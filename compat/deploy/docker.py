@@ -5,8 +5,6 @@ files in their volumes. This process must have a mount namespace of its own, in 
 /etc/hosts with the names of the services.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ An acknowledged write must survive if any AOF holds it. To find those writes, th
 files for their keys while all nodes are stopped.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

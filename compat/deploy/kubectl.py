@@ -4,8 +4,6 @@ So the cluster may be on another host. Commands reach the servers from a client 
 application would: by name, with TLS, and through the network policy.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import inspect

@@ -4,8 +4,6 @@ Each deployment suffers the same disruptions twice: before its first write, and 
 host is enough. ``control_plane.py`` checks what needs several.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

@@ -3,8 +3,6 @@
 Each block runs as it is written. The image ``my-app`` has ``application.py``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

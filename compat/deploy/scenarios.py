@@ -1,7 +1,5 @@
 """What a Sentinel group and a cluster must survive, whichever files have started them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from concurrent.futures import ThreadPoolExecutor

@@ -3,8 +3,6 @@
 Each row is as narrow as possible. A difference that no row covers is a bug.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections import deque

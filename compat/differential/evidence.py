@@ -5,8 +5,6 @@ for some other replies (``undefined.py``, ``differences.py``). To check their co
 inspects the leader's data before a request runs and returns a predicate for the reply.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from itertools import zip_longest

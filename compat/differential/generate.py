@@ -17,8 +17,6 @@ order differently. Keys expire in dedicated steps: a TTL of 2 ms, then DEBUG SLE
 All random numbers come from one ``random.Random``, so the seed determines the whole sequence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from random import Random
 from typing import Final

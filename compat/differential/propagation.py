@@ -10,8 +10,6 @@ The arguments must be equal, with three exceptions: timestamps may differ slight
 may differ, and pyredis sends the form of a command that the oldest replica understands.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection
 from typing import Final, NamedTuple

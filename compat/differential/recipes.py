@@ -10,8 +10,6 @@ that the reply can be compared by its rules.
 FLUSHALL does not undo the effects of these requests. ``CLEANUP`` does so before the next sequence.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ second client sends it, and a trailing ``&`` joins the next line to the same ste
 separate sequences, and ``#`` starts a comment.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

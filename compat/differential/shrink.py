@@ -6,8 +6,6 @@ all servers, starting from empty databases. Source: Zeller and Hildebrandt, "Sim
 Isolating Failure-Inducing Input", 2002, without the bookkeeping of complements.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -13,8 +13,6 @@ output. Then the harness compares keyspace events, statistics (hits, misses, cha
 keys), the propagated commands (see ``propagation.py``) and all data.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable

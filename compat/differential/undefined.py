@@ -13,8 +13,6 @@ Some encodings have a defined order: a listpack keeps insertion order, and an in
 leave random data behind, so the generator deletes their key immediately.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

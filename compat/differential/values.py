@@ -4,8 +4,6 @@ The pools are small so that the requests of a sequence hit the same keys, fields
 include boundary values and some invalid ones. Values listed twice are chosen more often.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -4,8 +4,6 @@ The sets stay so small that the approximate search of Redis finds every element.
 undefined is the order of equal scores, the last digits of a score, and the graph.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Callable, Iterator

@@ -13,8 +13,6 @@ cheaper there. Each value of pyredis must lie between those of two Redis servers
 5 % more room. The tolerances in ``verdict.py`` come from comparing Redis with itself.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

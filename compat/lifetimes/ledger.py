@@ -1,7 +1,5 @@
 """What one server does with its keys during a run, reconstructed from replies and events."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from statistics import fmean

@@ -10,8 +10,6 @@ the server on which it is cheaper gets longer key names, which make up the diffe
 then computed from that server's own costs, measured again with these names.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack

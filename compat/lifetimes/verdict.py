@@ -5,8 +5,6 @@ two Redis servers run each workload, one with too little room and one with too m
 of a third server is how far its value lies outside the range between theirs.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

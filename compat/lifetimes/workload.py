@@ -9,8 +9,6 @@ Some consist of hashes whose fields expire. Any ten consecutive seeds cover all 
 policies, and a quarter of the workloads have a replica.
 """
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 from itertools import accumulate

@@ -48,8 +48,6 @@ one of those two cases. Two more weaknesses of Redis have an allowance:
 timeline.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

@@ -8,8 +8,6 @@
 A job finds the members in ``MEMBER_PORTS``, and kills the process ``LEADER_PID`` itself.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """A cluster of three shards, each a primary and a replica."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import threading

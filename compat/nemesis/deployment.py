@@ -1,7 +1,5 @@
 """What all kinds of deployment have in common: processes on hosts, and queries of their state."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

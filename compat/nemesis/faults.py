@@ -5,8 +5,6 @@ source of random numbers. A fault with a duration returns a context manager, who
 fault.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import threading

@@ -4,8 +4,6 @@ Each client uses one server for as long as it answers, and never checks that the
 Clients on a server's host reach that server even when it is cut off from all others.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

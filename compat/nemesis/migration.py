@@ -4,8 +4,6 @@ Redis can lose replicated data in two ways when a slot changes hands. ``Handoff`
 precondition of either was observed. Any other loss in an atomic migration is a defect.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -4,8 +4,6 @@ The calling process is the router, so it reaches every host at all times. It mus
 namespace of its own, which it leaves changed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """A Raft group of three, whose clients find the leader with Sentinel's commands."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from compat.nemesis.deployment import Server

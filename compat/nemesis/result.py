@@ -1,7 +1,5 @@
 """The result of a run, from the clients' records and the final contents alone."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

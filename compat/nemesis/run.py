@@ -4,8 +4,6 @@
 no process outlives it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """A primary, two replicas and three Sentinels."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The data and the clients. Each write adds a number, which no other write has, to some key."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import json

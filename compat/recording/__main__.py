@@ -12,8 +12,6 @@ the sequences that cover the most code. Record again after a change of the corpu
 version, or of the requests that reset and inspect the servers. A new command needs no recording.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -5,8 +5,6 @@ directive. ``reach.py`` chooses the further cases, some of which are the request
 Redis. If pyredis compares an argument with a limit, variants try the limit and its two neighbors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterator
 from random import Random
 from typing import Final

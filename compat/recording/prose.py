@@ -7,8 +7,6 @@ sentences around them belong to Redis' authors, so the recording does not keep t
 HELP share ten consecutive words with Redis' documentation.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

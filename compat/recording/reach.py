@@ -6,8 +6,6 @@ since commands pass their limits to shared code. To see features, the modules of
 rewritten on import, so ``install`` must come before their first import.
 """
 
-from __future__ import annotations
-
 import ast
 import heapq
 import itertools

@@ -3,8 +3,6 @@
 The tester cannot tell a ``Playback`` from a process, so a replay checks as much as a live run.
 """
 
-from __future__ import annotations
-
 import json
 import lzma
 import re

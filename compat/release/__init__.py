@@ -6,8 +6,6 @@
 - ``like_macos.py``: makes a Python on Linux resemble one on macOS
 """
 
-from __future__ import annotations
-
 import sys
 import tomllib
 from typing import Final

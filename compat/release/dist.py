@@ -5,8 +5,6 @@ exactly the files of the product, unchanged. The wheel is then installed as a us
 extras and without a compiler, and its programs are run away from the checkout.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

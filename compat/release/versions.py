@@ -3,8 +3,6 @@
 Each combination has a virtual environment in build/versions. Further arguments go to pytest.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

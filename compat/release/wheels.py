@@ -4,8 +4,6 @@ pip installs the newest version of a package, even if only an older one has a wh
 versions are resolved first, and then exactly those must be available as wheels.
 """
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -21,8 +21,6 @@ The lab may log ``+try-failover`` less often: real messages take longer, so more
 candidates. A difference that disappears with ``--real`` is caused by the simulation.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

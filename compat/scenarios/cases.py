@@ -1,7 +1,5 @@
 """The scenarios to compare: the lab's own, its lessons and pitfalls, and those in ``more/``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

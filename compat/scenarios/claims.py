@@ -11,8 +11,6 @@ captions are checked only as far as an expectation repeats them.
 The exit status is 1 if a claim does not hold.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import Counter

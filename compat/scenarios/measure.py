@@ -1,7 +1,5 @@
 """Running a scenario on Redis and in the simulator, and measuring both in the same way."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Iterable

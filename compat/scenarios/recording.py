@@ -1,7 +1,5 @@
 """Redis' results: one line of JSON for each scenario, with its text and its runs."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import NamedTuple

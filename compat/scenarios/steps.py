@@ -11,8 +11,6 @@ These steps are counted, from the scenario's first action on:
 - the largest number of reconfigured replicas that synchronize with one primary at the same time.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Decides whether the runs of a scenario in the simulator agree with those on Redis."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from statistics import median, median_low, multimode
 

@@ -1,7 +1,5 @@
 """Why a case of a library's suite did not pass. Only ``FAILED`` counts against the server."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from typing import Final

@@ -9,8 +9,6 @@ by. A server that finds nothing or refuses everything would agree with many reco
 is: **every reply agrees.**
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import lzma

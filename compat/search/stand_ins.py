@@ -5,8 +5,6 @@ It replaces two packages. The containers of ``testcontainers`` point to the serv
 common words are similar; a test that depends on the meaning of words fails.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

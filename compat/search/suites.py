@@ -12,8 +12,6 @@ The rule: **each case that applies passes, unless it is an expected failure.** `
 both lists. The outcomes are left in the cache, as ``search-NAME.json``.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

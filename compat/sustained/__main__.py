@@ -14,8 +14,6 @@ may take 0.5 s longer than the load's own clients wait for their turn. The short
 reference lacks. A time of ``inf`` means that the event never happened.
 """
 
-from __future__ import annotations
-
 import argparse
 import math
 import sys

@@ -3,8 +3,6 @@
 It runs in a process of its own. As a thread, it would also wait for the threads of the load.
 """
 
-from __future__ import annotations
-
 import multiprocessing
 import time
 from concurrent.futures import ThreadPoolExecutor

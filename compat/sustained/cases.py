@@ -1,7 +1,5 @@
 """The cases. Each runs on new processes of one side, and returns its figures."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 redis-benchmark can neither limit its rate nor alternate commands, so the clients are threads.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 import random

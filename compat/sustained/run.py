@@ -1,7 +1,5 @@
 """Starts the deployments of one program, and watches them under a load."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Mapping

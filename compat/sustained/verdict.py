@@ -4,8 +4,6 @@ The length of a queue is given in seconds of the load, so that one limit suits a
 median of the last quarter of the run, so that a short stall of the machine does not count.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from enum import StrEnum

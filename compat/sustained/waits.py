@@ -1,7 +1,5 @@
 """Short cases in which a client must not wait for work that the server could do later."""
 
-from __future__ import annotations
-
 import random
 import threading
 import time

@@ -13,8 +13,6 @@ The suites use fixed ports, and one kills servers by name. So each runs in its o
 process namespaces, which need Linux and root.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The suites, and how each is installed and run."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -33,8 +33,6 @@ Debian's source packages. The first line of the output names the folder with the
   elected before its own TAKEOVER.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -3,8 +3,6 @@
 A file is named by its path below ``tests/`` without the extension, such as ``unit/wait``.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Final
 

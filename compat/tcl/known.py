@@ -7,8 +7,6 @@ documented difference.
 ``OUTDATED`` has the tests of Redis 8.0 that Redis 8.8 itself fails. They do not count.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Final
 

@@ -4,8 +4,6 @@ Each run of a test is compared, but a suite's total counts each name once (see `
 files that choose their steps at random, steps of one kind count as one test.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable

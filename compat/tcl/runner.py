@@ -4,8 +4,6 @@ Each run has its own copy of the tests, its own range of ports and its own proce
 can go side by side, and a file that aborts or hangs affects no other.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

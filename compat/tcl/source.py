@@ -4,8 +4,6 @@ apt runs with a source list, package lists and a cache of its own in a temporary
 download needs no root and changes nothing on the machine, and apt still verifies the signatures.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 import tempfile

@@ -3,8 +3,6 @@
 The lab's page draws them, so this needs the extra ``browser`` and Chromium.
 """
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterator

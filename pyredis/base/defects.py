@@ -8,8 +8,6 @@ An exception message may quote client data (``KeyError: b'name:of:a:key'``). Wit
 ``hide-user-data-from-log``, only code locations and exception types are logged.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import traceback

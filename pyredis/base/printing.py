@@ -1,7 +1,5 @@
 """Prints untrusted text, so that it cannot control the terminal."""
 
-from __future__ import annotations
-
 import re
 from typing import Final, TextIO
 

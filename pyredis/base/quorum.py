@@ -5,8 +5,6 @@ winner. Unreachable nodes still count as voters. Otherwise a partitioned minorit
 others dead and elect a leader on its own.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 from typing import Final

@@ -6,8 +6,6 @@ therefore runs in a ``portable_sizes`` block, in which sizes are estimated. For 
 optional compression library is not used in such a block (``data/codec/lzf.py``).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator, Sized
 from contextlib import contextmanager

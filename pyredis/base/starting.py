@@ -1,7 +1,5 @@
 """Large and late imports. Whatever a running server imports, it imports through this module."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

@@ -15,8 +15,6 @@ At most a third of the total wait is thus due to polling. The delay is capped, s
 lasts for hours costs only one request per period.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 NEVER: Final = 1 << 62

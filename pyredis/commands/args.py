@@ -1,7 +1,5 @@
 """Parsers for command arguments. Each raises the error that Redis gives for a bad value."""
 
-from __future__ import annotations
-
 import re
 from math import ceil
 from typing import TYPE_CHECKING, Final, NoReturn

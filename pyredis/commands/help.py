@@ -6,8 +6,6 @@ written as in the Redis documentation, ``timeout [WRITE | ALL]``; the help text 
 angle brackets: ``PAUSE <timeout> [WRITE|ALL]``.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from typing import TYPE_CHECKING, Final

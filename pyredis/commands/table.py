@@ -1,7 +1,5 @@
 """The command table of a data node, and the list of modules that define its commands."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache
 from types import ModuleType

@@ -9,8 +9,6 @@ The question of a prediction has the same form. ``events.py`` defines the events
 the checks. A caption can also name the function that has decided (``excerpts.py``).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict

@@ -1,7 +1,5 @@
 """How a run differs from its lesson, after a student has changed the server or a setting."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pyredis.course.captions import MomentError, Position, advance, check_caption

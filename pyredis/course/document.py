@@ -8,8 +8,6 @@ documentation, and ``view`` says what the page draws of the experiments that fol
 fenced block is part of the prose.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypedDict

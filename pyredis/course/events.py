@@ -8,8 +8,6 @@ The sentence of an event is never searched. Sentences are reworded, and a word o
 "promotion", also occurs in those of other events.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, TypedDict
 
 if TYPE_CHECKING:

@@ -10,8 +10,6 @@ before each line that contains it runs, so it must have no side effects. Its las
 The lesson holds neither the code nor the numbers, so both follow any change of the server.
 """
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -6,8 +6,6 @@ is the left side of such a condition, such as ``lost-writes`` or ``reply x``, or
 ``time of EVENT``. Times and durations are measured in seconds.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """What a student is told about an attempt at a task that has not reached the goal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final
 

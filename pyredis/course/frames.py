@@ -9,8 +9,6 @@ value or with another fact:
     {s1,s2}.suspects contains n1
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterator, Mapping

@@ -5,8 +5,6 @@ that an earlier one has explained. A changed server may run differently, so the 
 checked against the run, which gets all of them or none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -4,8 +4,6 @@ Each is one file, ``lessons/NN-NAME.md`` or ``pitfalls/NN-NAME.md``. NN only giv
 A lecturer's own files are in the same two folders under ``$PYREDIS_COURSE``.
 """
 
-from __future__ import annotations
-
 import ast
 import os
 import re

@@ -1,7 +1,5 @@
 """The events and facts of a run in the syntax of captions, for the author of a lesson."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, Final

@@ -17,8 +17,6 @@ series of commands that each overrun the slice can still outpace the work, as it
 Nothing here waits for time to pass. Under a stopped clock, work goes on until none is left.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

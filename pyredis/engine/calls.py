@@ -4,8 +4,6 @@ Every call is timed, so the slow log costs nothing. Sizes are measured only whil
 callback in ``Engine.on_call``. All clients then take the general path, as they do for MONITOR.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, Any, NamedTuple
 

@@ -17,8 +17,6 @@ are never evicted. Replication links are neither counted nor evicted.
 Source: Redis' redis.conf, "maxmemory-clients"; the bounds are those of Redis.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.sessions.description import client_line

@@ -1,7 +1,5 @@
 """The context passed to every command handler: the current session, the data and the time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import TYPE_CHECKING, Any

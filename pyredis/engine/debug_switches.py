@@ -1,7 +1,5 @@
 """Switches that the DEBUG command sets, for testing the server and its clients."""
 
-from __future__ import annotations
-
 from pyredis.base.records import holder
 
 

@@ -24,8 +24,6 @@ other request on to this module: ``hotpath.serve`` for clients, and ``inline_cal
 ``scripting/calls.py`` for scripts.
 """
 
-from __future__ import annotations
-
 import sys
 from typing import TYPE_CHECKING, Any, Final
 

@@ -9,8 +9,6 @@ blocking command, and the component's gate sets it for the commands that use the
 reply, as that to PING, leaves at once, unless earlier output of its session is still waiting.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, NamedTuple

@@ -16,8 +16,6 @@ work to do, so idle components cost nothing. The main hooks are:
 (``gates.py``) in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from enum import IntEnum
 from operator import itemgetter

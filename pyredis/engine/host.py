@@ -6,8 +6,6 @@ reports zeros and refuses operations that need a process. ``server/process/host.
 one.
 """
 
-from __future__ import annotations
-
 from typing import Literal, Protocol
 
 from pyredis.base.records import holder

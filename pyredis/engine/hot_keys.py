@@ -12,8 +12,6 @@ Source: Metwally, Agrawal and El Abbadi, "Efficient Computation of Frequent and 
 Data Streams" (2005).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from heapq import nlargest

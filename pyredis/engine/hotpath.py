@@ -15,8 +15,6 @@ the client sent it, or as its handler has replaced it. The clock is read once fo
 end of one is the start of the next, unless other work came between them.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine import general

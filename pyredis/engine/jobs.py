@@ -15,8 +15,6 @@ After ``end``, therefore, ``run`` does nothing, no client is blocked, and every 
 including the primary's and those that connect later.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

@@ -12,8 +12,6 @@ Source: Redis' documentation, "Redis latency monitoring". The graph is drawn wit
 three heights; the report summarizes the samples and gives advice.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Sequence
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """Refusing connections, and closing those that exceed a limit or violate the protocol."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine.client_memory import LARGE_REQUEST_BYTES

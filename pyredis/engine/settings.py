@@ -1,7 +1,5 @@
 """Engine state that is derived from settings, computed at startup and after CONFIG SET."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.engine.sessions.notifications import CHANNEL_KINDS

@@ -6,8 +6,6 @@ state machine's actions; the buffer in which link actions wait for the end of th
 ``Tick`` at the state machine's deadline.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final, get_args
 
 from pyredis.base.interfaces.machine import Action, Decision, Log, Persist, Tick

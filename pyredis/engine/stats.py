@@ -1,7 +1,5 @@
 """Server statistics for INFO, and the output of MONITOR."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Final

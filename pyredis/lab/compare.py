@@ -1,7 +1,5 @@
 """``lab compare``: the outages and losses of a scenario over many seeds, for several settings."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace

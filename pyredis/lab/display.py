@@ -5,8 +5,6 @@ row, however long. Progress goes to standard error. Most runs draw neither, so r
 when it is needed.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager

@@ -8,8 +8,6 @@ Runs with fewer faults come first, and among these the ones whose last fault is 
 first run that fails is the shortest. The order of messages is not varied; ``--seeds`` does that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import Final, NamedTuple

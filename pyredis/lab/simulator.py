@@ -1,7 +1,5 @@
 """Execution of simulations for one or many seeds, optionally with safeguards disabled."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 from collections.abc import Callable, Iterator, Sequence

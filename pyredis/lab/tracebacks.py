@@ -4,8 +4,6 @@ A whole traceback consists mostly of the simulator's own calls. This module impo
 server, so it also works if the server cannot be imported.
 """
 
-from __future__ import annotations
-
 import traceback
 from collections.abc import Collection, Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The formatting of times, counts and lists in the lab's sentences."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable
 from difflib import get_close_matches

@@ -1,7 +1,5 @@
 """What this machine knows about hosts: their IP addresses, and whether those lead back here."""
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import socket

@@ -1,7 +1,5 @@
 """Running clusters, whose nodes start from a ``nodes.conf`` that describes the whole cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterable, Sequence

@@ -5,8 +5,6 @@ the end kills them and removes their files. An exception that leaves the block g
 logs as a note. All waits raise WaitTimeoutError.
 """
 
-from __future__ import annotations
-
 import shutil
 import socket
 import tempfile

@@ -7,8 +7,6 @@ directives. A node's own directives come last, so they override those of the lay
 Failover therefore works even if the primary is killed in the first second.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple

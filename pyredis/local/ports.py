@@ -4,8 +4,6 @@ Ports are drawn from below the kernel's ephemeral range. A port that ``bind(0)``
 taken by any outgoing connection before the server binds it, or while the server restarts.
 """
 
-from __future__ import annotations
-
 import random
 import socket
 from collections import deque

@@ -4,8 +4,6 @@
 ``Member`` writes a configuration file, which the server may rewrite and reads at each restart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil

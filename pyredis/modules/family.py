@@ -1,7 +1,5 @@
 """What all families share: the decorators for their commands, and a base class for their types."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Final, Protocol
 

@@ -4,8 +4,6 @@ That is how SCANDUMP and LOADCHUNK transfer them, in Redis' format: first a *hea
 parameters, then the tables in pieces.
 """
 
-from __future__ import annotations
-
 import struct
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence

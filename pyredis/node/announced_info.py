@@ -5,8 +5,6 @@ has added others, and lacks those that Redis added after the fork. An older Redi
 except in the lines of databases, whose form some clients rely on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

@@ -9,8 +9,6 @@ Differs from Redis: a request is counted when it is admitted, even if it then fa
 transaction is discarded.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.engine.gates import GateOrder, requests_of

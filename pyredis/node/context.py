@@ -5,8 +5,6 @@ take a ``NodeContext``, and so work on every kind of server. Those that need the
 data node take a ``DataContext``. Other kinds of server define their own context in the same way.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.engine.context import Context

@@ -29,8 +29,6 @@ Percentiles (latencystats) come from a histogram with power-of-two buckets, and 
 geometrically within a bucket.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import cache, lru_cache

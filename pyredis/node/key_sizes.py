@@ -9,8 +9,6 @@ Differs from Redis: Redis updates the histograms at every write. Here they are c
 in O(keys), so the section is printed only if it is named.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final

@@ -10,8 +10,6 @@ Other kinds of server extend ``Node`` in the same way. Command handlers reach th
 their context (``context.py``).
 """
 
-from __future__ import annotations
-
 import functools
 from typing import TYPE_CHECKING, ClassVar
 

@@ -1,7 +1,5 @@
 """The memory breakdown of a data node, for INFO, MEMORY STATS and MEMORY DOCTOR."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.replication.downstream.memory import backlog_bytes, excess_bytes

@@ -6,8 +6,6 @@ a figure covers the last 1.6 seconds. The cron does the sampling, so the countin
 Source: the instantaneous metrics of Redis' INFO.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING, Final
 

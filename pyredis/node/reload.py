@@ -1,7 +1,5 @@
 """DEBUG RELOAD and DEBUG LOADAOF: reloading the dataset of a running node from its files."""
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The place of the search indexes in a node. Their code is imported when it is first needed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 

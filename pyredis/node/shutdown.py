@@ -8,8 +8,6 @@ the shutdown is forced.
 Modeled on Redis' ``prepareForShutdown`` and ``finishShutdown``.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The right to write the data files. Two servers that write one file erase each other's data."""
 
-from __future__ import annotations
-
 
 class Claims:
     """The claims of a server that has its disk to itself, as in the lab and in tests.

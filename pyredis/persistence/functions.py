@@ -1,7 +1,5 @@
 """The interface through which persistence saves and loads function libraries (FUNCTION LOAD)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum
 from typing import Protocol

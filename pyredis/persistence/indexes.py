@@ -3,8 +3,6 @@
 Only definitions and aliases are saved. After loading, each index is built anew from the keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final, Protocol
 

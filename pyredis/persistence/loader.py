@@ -8,8 +8,6 @@ Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'. Differs f
 ``startup-guard``, the newer of the AOF and the snapshot is loaded (``newest.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

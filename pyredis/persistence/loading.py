@@ -7,8 +7,6 @@ The server's state does not change until the whole file has been read and valida
 function libraries are loaded, and finally the data is installed.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 

@@ -13,8 +13,6 @@ If the AOF still ends there, the snapshot has all its data; and if it was off, p
 snapshot without a mark, such as one of Redis, is judged by time.
 """
 
-from __future__ import annotations
-
 import contextlib
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final

@@ -19,8 +19,6 @@ Files and child processes are accessed through ``Disk`` and ``Children``. A serv
 Modeled on Redis' ``serverCron`` and ``rdb.c``. The log messages match Redis'.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple

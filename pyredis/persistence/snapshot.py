@@ -1,7 +1,5 @@
 """The state of a server at one point in time: all that an RDB file or an AOF base records."""
 
-from __future__ import annotations
-
 import gc
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -5,8 +5,6 @@ so that the rename survives a power failure. If a step up to the rename fails, t
 unchanged and the temporary file is removed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Iterable

@@ -21,8 +21,6 @@ Range bounds (ZRANGEBYSCORE's min and max) use strtod without the restrictions: 
 overflow (to inf) and even the empty string (0) are accepted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Sequence

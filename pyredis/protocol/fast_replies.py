@@ -5,8 +5,6 @@ same bytes as that would for nested lists. It collects the pieces of the reply i
 their headers from tables, and joins many at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -32,8 +32,6 @@ These quirks of Redis are preserved, because they determine which keys and chann
   after ordering them, so `[Z-a]` is empty.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -11,8 +11,6 @@ are used together can be kept in one slot:
 Redis: ``keyHashSlot``.
 """
 
-from __future__ import annotations
-
 from binascii import crc_hqx
 from typing import Final
 

@@ -7,8 +7,6 @@ takes quadratic time. These functions skip leading zeros and convert only a boun
 digits.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

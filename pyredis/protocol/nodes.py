@@ -5,8 +5,6 @@
 The link state is followed by the node's slots, and in brackets its migrating and importing slots.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise

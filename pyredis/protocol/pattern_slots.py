@@ -4,8 +4,6 @@ A command in a cluster may only access keys of one slot (``hash_slots.py``). A p
 one slot if it has a complete hash tag before its first wildcard, as ``{user}:*`` does.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Final

@@ -15,8 +15,6 @@ By length
     byte, which for 16 KB takes twenty times as long as a copy. Such input is read header by header.
 """
 
-from __future__ import annotations
-
 import re
 from io import BytesIO
 from typing import Final

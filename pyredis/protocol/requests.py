@@ -14,8 +14,6 @@ those of Redis.
 Redis: ``processMultibulkBuffer``, ``processInlineBuffer``.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -8,8 +8,6 @@ An argument that contains CRLF is cut in two by this split, but its first part i
 its header says. So the result is right for as long as each header matches the length after it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.protocol.fast_replies import SMALL

@@ -12,8 +12,6 @@ Writes between the snapshot and ONLINE are buffered in ``buffered``. That list s
 objects with the backlog, so it costs only references.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING
 

@@ -8,8 +8,6 @@ The bytes of the stream are numbered from 1. The backlog holds those from ``firs
 including, ``end``.
 """
 
-from __future__ import annotations
-
 from collections import deque
 
 

@@ -16,8 +16,6 @@ staying down. An ordinary failover never waits, because its best copy has follow
 operator's command skips step 2. Times are monotonic, in milliseconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Final, NamedTuple

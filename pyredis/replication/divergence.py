@@ -13,8 +13,6 @@ each such *repair* is followed by a pause in proportion to its duration. A small
 again within seconds, and the group is not left without the replica for longer than necessary.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

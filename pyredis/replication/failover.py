@@ -14,8 +14,6 @@ afterwards, and find that this server is a replica.
 Source: redis.io, "FAILOVER"; Redis' ``failoverCommand`` and ``updateFailoverStatus``.
 """
 
-from __future__ import annotations
-
 import enum
 from typing import TYPE_CHECKING, Final
 

@@ -7,8 +7,6 @@ one (``guard/take_back.py``).
 Model: Redis' ``readSyncBulkPayload``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.replication.incoming_snapshot import IncomingSnapshot, IncomingSnapshotError

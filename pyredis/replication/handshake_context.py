@@ -1,7 +1,5 @@
 """The settings and offsets that the replica state machine (``replica.py``) reads."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.replication.history import NO_OFFSET

@@ -16,8 +16,6 @@ Source: redis.io, "Replication", section "Replication ID explained"; Redis'
 ``masterTryPartialResynchronization`` and ``shiftReplicationId``.
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 

@@ -14,8 +14,6 @@ verified. An interrupted transfer therefore never leaves a partial dataset. (Red
 before loading in the first two modes. Clients see no difference: they get LOADING.)
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING, Final
 

@@ -12,8 +12,6 @@ One read can hold more commands than the clients should wait for. So ``apply`` t
 after which the engine starts no further command. The stream keeps the rest for the next call.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from typing import TYPE_CHECKING, Final
 

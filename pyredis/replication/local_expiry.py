@@ -11,8 +11,6 @@ Model: Redis' ``rememberSlaveKeyWithExpire`` and ``expireSlaveKeys``. Redis samp
 random; here a queue ordered by expiry time yields them directly.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.structures.deadlines import Deadlines

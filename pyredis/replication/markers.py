@@ -3,8 +3,6 @@
 A marker is a file in the server's directory. Its text is for the operator who finds it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:

@@ -9,8 +9,6 @@ these values, and its caller applies them in order:
     Failed                                                   at any point: the link starts over
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyredis.base.interfaces.machine import Action, Log

@@ -22,8 +22,6 @@ replica goes through are listed in ``attached_replica.py``.
 Model: Redis' ``replicationFeedSlaves`` and ``syncCommand``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.data.keyspace.unit import FeedKind

@@ -36,8 +36,6 @@ completely received snapshot is loaded even if the link is lost, and a partial r
 Redis: ``syncWithMaster``, ``slaveTryPartialResynchronization``, ``readSyncBulkPayload``.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol

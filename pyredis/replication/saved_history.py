@@ -7,8 +7,6 @@ writes (``pyredis/data/keyspace/own_writes.py``), or writes not yet propagated b
 saved in the middle of a transaction.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.replication.history import NO_OFFSET

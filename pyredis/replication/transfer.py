@@ -16,8 +16,6 @@ depend on how the input is split.
 Complexity: O(bytes). Each chunk is copied once in the diskless form, and not at all otherwise.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

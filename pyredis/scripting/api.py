@@ -4,8 +4,6 @@ Each is called from Lua with Lua values and returns plain values. None of them r
 validates the arguments, so their types are guaranteed here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import sha1
 from typing import TYPE_CHECKING, Any

@@ -7,8 +7,6 @@ Random numbers come from the 48-bit linear congruential generator of C's lrand48
 bundles so that math.random behaves identically on all platforms.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from functools import cache

@@ -41,8 +41,6 @@ Sources: "A No-Frills Introduction to Lua 5.1 VM Instructions"; lundump.c and ld
 chunk uses the byte order and integer sizes of the host that compiled it.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from struct import Struct, calcsize

@@ -10,8 +10,6 @@ Such a function never raises. It returns either a plain Lua value, or a tag foll
 list elements (``lua/redis.lua`` interprets the tags).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import chain
 from types import MethodType

@@ -20,8 +20,6 @@ lupa's table_from accepts bytes, numbers, booleans, None, lists and dicts. ``for
 is already encoded (``Wire``).
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from math import copysign, isnan, nan
 from typing import Any, Final

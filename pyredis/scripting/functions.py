@@ -9,8 +9,6 @@ The payload of FUNCTION DUMP is one RDB record per library (opcode 245 and the c
 followed by a version and checksum as in DUMP.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, ClassVar, Final

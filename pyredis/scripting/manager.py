@@ -12,8 +12,6 @@ As in Redis 7.4 and later, at most 500 scripts cached by EVAL are kept, with LRU
 added by SCRIPT LOAD are never evicted.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Compiled scripts, the state of one execution, and the result codes shared with the Lua side."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar
 

@@ -11,8 +11,6 @@ free, and small results fit in that reserve. A large result is held here until L
 memory and fetches it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache, lru_cache
 from itertools import islice

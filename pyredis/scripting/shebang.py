@@ -5,8 +5,6 @@ With a shebang, the script is assumed to do everything that its flags do not rul
 to write unless it has ``no-writes``), and is refused before it starts if that is not allowed.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final
 

@@ -16,8 +16,6 @@ A ``NodeKind`` says which commands and components a server has. ``DataKind`` is 
 so a data node imports none of these packages.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The process of a data node: loading in slices, log role, OOM score and garbage collector."""
 
-from __future__ import annotations
-
 import gc
 from typing import ClassVar
 

@@ -4,8 +4,6 @@ These steps are common to all kinds of server: read the configuration, open the 
 raise the open files limit. What differs is defined by a ``Program`` (``program.py``).
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Sequence

@@ -4,8 +4,6 @@ Each kind of server, such as a data node or a Sentinel, is a subclass of ``Progr
 runs one. The node itself is built by ``build_node`` (``pyredis/server/assembly.py``).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import random

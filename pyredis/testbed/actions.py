@@ -7,8 +7,6 @@ Some actions take time: a procedure such as ``switch``, or a ``restart``, which 
 process end. These continue while the caller waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ A group can run for hours, so there is no record for each write. Writes are kept
 the time of one that turns out to be lost is estimated from its place in its streak.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from itertools import groupby

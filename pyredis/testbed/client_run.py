@@ -3,8 +3,6 @@
 The student's code, the faults and the rules are those of a simulated run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import AbstractContextManager, ExitStack
 from typing import TYPE_CHECKING, Final, cast

@@ -4,8 +4,6 @@ The procedures are those of ``lab/cluster/operator.py``. The nodes' views are re
 that Redis also has.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING
 

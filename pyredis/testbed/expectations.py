@@ -10,8 +10,6 @@ that period. A stop shortens the outage in which it falls, so with ``Setup.keeps
 runs on until the scenario's next step or deadline, and stops only then.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -7,8 +7,6 @@ simulator. Each change is reported to the hub, from whose reports a story can be
 No process outlives the program, however that ends: a watchdog kills them all.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import re

@@ -4,8 +4,6 @@ Sentinel, the cluster and Raft name their decisions and the fields of these diff
 below have the names of all three.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 

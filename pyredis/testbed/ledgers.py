@@ -9,8 +9,6 @@ responsible primaries has it. They are the first non-empty set of these:
     4. all primaries.
 """
 
-from __future__ import annotations
-
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.ledger import missing_writes

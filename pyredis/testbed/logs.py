@@ -5,8 +5,6 @@ agreed on, but not its first suspicion, so its phase ``agree`` includes the dete
 logs the changes of its role and of its link. No log has offsets.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any, Final, NamedTuple

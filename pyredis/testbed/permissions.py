@@ -9,8 +9,6 @@ A subcommand is named as in an ACL, such as ``config|set``. A scenario writes th
 server ``a`` as ``{a}``, which is short for ``{a.host} {a.port}``.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from fnmatch import fnmatchcase

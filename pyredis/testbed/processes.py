@@ -4,8 +4,6 @@ The log passes through a pipe. So logging continues while the disk is "full", wh
 a file size limit of 0 bytes.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -5,8 +5,6 @@ replies, so a decision follows the decision of another node that it answers, or 
 previous one. Of a lost write it tells only what a client can see. ``trace`` is empty.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyredis.lab.story.builder import STATUS, StoryBuilder

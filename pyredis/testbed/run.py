@@ -10,8 +10,6 @@ A scenario's times assume that servers need no CPU time. So the scenario's clock
 (``expectations.py``).
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

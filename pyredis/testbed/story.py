@@ -8,8 +8,6 @@ The story uses the scenario's clock, which stops while a server starts (``testbe
 Whatever the nodes decide during such a stop has the time at which the clock stopped.
 """
 
-from __future__ import annotations
-
 import bisect
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple

@@ -6,8 +6,6 @@ the network keep running. The clock also never passes the next step before that 
 interval between two steps is never shorter than the scenario says.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Iterator

@@ -16,7 +16,7 @@ From testcontainers, likewise import ``RedisContainer`` or ``AsyncRedisContainer
 ``SentinelGroup``, ``RaftGroup`` and ``Cluster`` are groups of such servers, which can fail over.
 
 Importing this package is cheap: each name is imported when it is first used. The clients need
-redis-py 4.6 or later (``pip install redis``), or valkey-py.
+redis-py 6 or later (``pip install redis``), or valkey-py.
 """
 
 from __future__ import annotations

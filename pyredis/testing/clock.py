@@ -95,9 +95,7 @@ class _ProcessClock:
             return time.time.shift
         # A clock of our own besides the test's would break the order of time-machine's stack.
         machine = require("time_machine", "Moving time")
-        travellers = getattr(machine, "traveller_stack", None)
-        if travellers is None:  # Earlier versions would also move the monotonic clock.
-            raise ImportError("Moving time needs time-machine 3: run pip install -U time-machine.")
+        travellers = machine.traveller_stack
         if not travellers:
             self._travel = machine.travel(_real_time(), tick=True)
             self._travel.start()

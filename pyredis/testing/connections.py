@@ -45,8 +45,8 @@ class Clients:
         for client in self._async_clients:
             if pool := getattr(client, "connection_pool", None):
                 await pool.disconnect()
-            else:  # of a cluster; redis-py 4 has no aclose
-                await (getattr(client, "aclose", None) or client.close)()
+            else:  # of a cluster
+                await client.aclose()
 
 
 class Closing(Clients):

@@ -2,7 +2,7 @@
 
 pytest loads this module in every environment in which pyredis is installed. It therefore imports
 nothing of the server or of redis-py until a fixture is used, and all its names start with
-``pyredis``. It uses only what pytest 6.2 has. PYTEST_DONT_REWRITE
+``pyredis``. PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations

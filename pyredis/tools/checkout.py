@@ -4,8 +4,6 @@ It names the edits, makes sure that they are what runs, and reports their errors
 This module imports nothing of the server, since an edit may have broken that import.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,8 +4,6 @@ If it is invoked under the name of a Redis program, for example through a symbol
 ``redis-cli``, it behaves as that program.
 """
 
-from __future__ import annotations
-
 import gc
 import importlib
 import io

@@ -4,8 +4,6 @@ Results go to standard output, so they can be piped. Progress goes to standard e
 that is a terminal.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -10,8 +10,6 @@ Without a name, it is that group's primary, or else 127.0.0.1:6379. For a node o
 group supplies the password and the certificate authority, unless the user gives others.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

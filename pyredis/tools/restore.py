@@ -3,8 +3,6 @@
 ``raft/server/bootstrap.py`` has the method. The source is only read.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

@@ -6,8 +6,6 @@ RAFT WHY to all of them at the same moment, and groups identical answers. Its fi
 them up (``why_verdicts.py``). Cluster nodes are also asked for slot migrations that are stuck.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import shutil

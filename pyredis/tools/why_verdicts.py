@@ -5,8 +5,6 @@ group counts as healthy only if each code is a known routine one, so that an ans
 code is shown rather than hidden.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from enum import Enum, auto
 from typing import Final, NamedTuple

@@ -7,8 +7,6 @@ Sentinel could vote twice in one epoch. So the driver completes a ``Persist`` du
 continues, and sends the reply to a command only after that command's actions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, NamedTuple, cast
 

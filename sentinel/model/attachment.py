@@ -6,8 +6,6 @@ An extension decides with the rules' own functions, and can delay a failover onl
 ``Delay``, which has an end.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, ClassVar, NamedTuple
 

@@ -3,8 +3,6 @@
 The rules are in ``rules/failover.py``. Only ``Group.change_state`` changes ``Failover.state``.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, Final

@@ -4,8 +4,6 @@ Redis calls this a *master* and identifies it by the master name. ``Group`` hold
 keeps the books: it records what the modules in ``rules/`` decide, and reports it as events.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Literal
 
 from pyredis.base.timers import NEVER

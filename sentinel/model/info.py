@@ -4,8 +4,6 @@
 uses. Fields about following a primary are read only for a replica.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, NamedTuple
 

@@ -10,8 +10,6 @@ A ``Peer`` is another Sentinel that monitors the same group.
 In this package *down* means SDOWN, this Sentinel's own view. ODOWN is ``group.odown_since_ms``.
 """
 
-from __future__ import annotations
-
 from enum import Enum
 from typing import Final
 

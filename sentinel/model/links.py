@@ -25,8 +25,6 @@ different Sentinel answers. Otherwise that one's vote could be counted twice. Th
 open, because a Sentinel that has lost its file may need our hello messages to find the group.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Mapping
 from functools import lru_cache

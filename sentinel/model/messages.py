@@ -1,7 +1,5 @@
 """The hello message and its wire format. ``rules/hello.py`` sends and processes it."""
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final, NamedTuple

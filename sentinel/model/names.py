@@ -12,8 +12,6 @@ The rules read the cache only. Three properties follow:
 Redis calls the resolver in its event loop, so a slow lookup causes TILT.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ The defaults of ``Periods`` are Redis' constants. SENTINEL DEBUG shows and chang
 names in ``PERIODS``, so that tests need not wait.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The state that all groups of one Sentinel share (Redis: ``sentinelState``)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 from pyredis.base.interfaces.machine import Log

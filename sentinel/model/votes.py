@@ -1,7 +1,5 @@
 """Votes and their count. ``rules/election.py`` grants and counts them."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 from typing import Final, NamedTuple
 

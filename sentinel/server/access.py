@@ -7,8 +7,6 @@ stranger may look up, vote and request a failover, but change nothing.
 Protected mode cannot do this job, since it would also keep out the peers and the applications.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.protocol.resp import Error, Reply

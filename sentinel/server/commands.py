@@ -7,8 +7,6 @@ node (``_SHARED``), and has its own ROLE and PUBLISH.
 Source: redis.io, "High availability with Redis Sentinel". The aliases with "primary" are Valkey's.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from functools import cache

@@ -12,8 +12,6 @@ of the write. A command that reports the result of the write calls ``flush`` its
 The real process and the simulator each provide a ``Shell`` for DNS and scripts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Protocol

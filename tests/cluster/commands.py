@@ -1,7 +1,5 @@
 """Runs CLUSTER subcommands on a stub node, which has no engine to dispatch them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The fixtures that the tests of atomic slot migration share."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.cluster.migration_group import Shards

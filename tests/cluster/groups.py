@@ -8,8 +8,6 @@ with shards(tmp_path, [(OURS, REDIS)] * 3) as (first, *others):     # primaries 
     first.restore()
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

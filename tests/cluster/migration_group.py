@@ -4,8 +4,6 @@ Replication and migration use the wires of ``tests/support/group.py``. There is 
 each node is handed the header of every other one, unless it is in ``Shards.deaf``.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.base.interfaces.machine import Event, Tick

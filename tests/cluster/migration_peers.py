@@ -1,7 +1,5 @@
 """One side of an atomic slot migration of slot 0, for tests that play the other side."""
 
-from __future__ import annotations
-
 from itertools import count
 from typing import Any
 

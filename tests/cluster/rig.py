@@ -3,8 +3,6 @@
 A test changes one fact, calls one rule, and looks at what the rule has sent, ordered or saved.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.base.interfaces.machine import Send

@@ -1,7 +1,5 @@
 """Runs short scenarios on a simulated cluster of three shards."""
 
-from __future__ import annotations
-
 from pyredis.lab.cluster.kind import CLUSTERS
 from pyredis.lab.run.simulation import Simulation
 from tests.support.scenarios import parse_demanding

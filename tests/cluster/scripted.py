@@ -9,8 +9,6 @@ outside: through clients, packets, its replication link and its disk. The member
 ``rig.py``. A peer answers pings, and otherwise does only what the test says.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random

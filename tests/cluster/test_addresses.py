@@ -1,7 +1,5 @@
 """A node of another shard takes over the address of a failed primary."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.world.network import SimNetwork

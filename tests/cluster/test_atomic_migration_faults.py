@@ -1,7 +1,5 @@
 """Atomic slot migration together with a second fault, or with another feature."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.extensions.open_slots import OpenSlot

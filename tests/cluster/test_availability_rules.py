@@ -1,7 +1,5 @@
 """Each condition of the cluster state, replica migration and reads on replicas, tested alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model.events import (

@@ -1,7 +1,5 @@
 """The cluster bus admits whom the client port admits."""
 
-from __future__ import annotations
-
 import hashlib
 from itertools import product
 from pathlib import Path

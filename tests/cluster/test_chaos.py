@@ -5,8 +5,6 @@ restarts; one winner per epoch; a current epoch that never decreases. This test 
 after the last fault: one owner for each slot, distinct config epochs, and equal views.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Each condition of slot claims, roles and the CLUSTER commands that change them, tested alone."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

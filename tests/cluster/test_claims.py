@@ -4,8 +4,6 @@ With ``keep-keys``, a node gives up a slot's keys only when the new owner itself
 The same holds for a primary that becomes a replica in another shard.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster import configuration

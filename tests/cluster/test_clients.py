@@ -1,7 +1,5 @@
 """Unmodified cluster clients during a resharding, manual failovers and a crash."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The subcommands of CLUSTER, compared reply by reply with redis-server."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

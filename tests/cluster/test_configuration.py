@@ -1,7 +1,5 @@
 """``nodes.conf``: files that redis-server 7.0.15 and 8.6.2 have written, and damaged ones."""
 
-from __future__ import annotations
-
 import re
 from random import Random
 

@@ -1,7 +1,5 @@
 """Each condition of an election: the candidate, the voter and the epochs, tested alone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The events that report a cluster node's decisions: which, in what order, with what values."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Decision

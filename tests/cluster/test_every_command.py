@@ -1,7 +1,5 @@
 """The replies of a cluster node: generated requests compared with Redis, then single cases."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The reply of CLUSTER WHY in various situations."""
 
-from __future__ import annotations
-
 import re
 
 from pyredis.cluster.server import explain

@@ -1,7 +1,5 @@
 """Each condition of the extensions, tested alone. ``test_claim_rules.py`` has those about slots."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Failovers in virtual time: how long they take, and which replica is promoted."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each condition of failure detection: PFAIL and FAIL, tested alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Log

@@ -1,7 +1,5 @@
 """Corrupt packets and unsafe names on the link of a trusted member."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

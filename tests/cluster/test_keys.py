@@ -1,7 +1,5 @@
 """The index of keys by slot stays correct as keys are added and removed."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

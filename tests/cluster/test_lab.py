@@ -1,7 +1,5 @@
 """Clusters in scenario files: statements, conditions, clients and operator actions."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.losses import ledgers

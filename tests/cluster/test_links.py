@@ -1,7 +1,5 @@
 """Links of the bus: very small timeouts, and the DEBUG subcommands that disturb links."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model import messages

@@ -1,7 +1,5 @@
 """The simulator's liveness checks detect a cluster that does not recover, unless it cannot."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import cast
 

@@ -1,7 +1,5 @@
 """``keep-keys`` at a start: it keeps what may be the only copy, and revives no deleted key."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model import messages

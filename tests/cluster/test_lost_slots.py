@@ -1,7 +1,5 @@
 """A node deletes the keys of the slots that it has lost, and makes its replicas do so."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

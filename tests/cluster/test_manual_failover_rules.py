@@ -1,7 +1,5 @@
 """Each condition of a manual failover, on the primary and on the replica, tested alone."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Send, Tick

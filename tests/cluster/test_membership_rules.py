@@ -1,7 +1,5 @@
 """Each condition of gossip, links, handshakes and membership, tested alone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What clients and other nodes see of a slot that is moving, at its source and at its target."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

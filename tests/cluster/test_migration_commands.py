@@ -1,7 +1,5 @@
 """The requests that a migration refuses, and the login with the internal secret."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 

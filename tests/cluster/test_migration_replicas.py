@@ -3,8 +3,6 @@
 The commands are as Redis 8.8 sends them. ``tests/compat/test_slot_migration.py`` runs it for real.
 """
 
-from __future__ import annotations
-
 from unittest import mock
 
 import pytest

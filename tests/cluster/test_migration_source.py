@@ -1,7 +1,5 @@
 """The source of an atomic slot migration, against a target that is slow, mistaken or gone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 from unittest import mock

@@ -1,7 +1,5 @@
 """What an operator sees of an atomic slot migration and its connections, in Redis' terms."""
 
-from __future__ import annotations
-
 import re
 from unittest import mock
 

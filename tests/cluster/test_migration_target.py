@@ -1,7 +1,5 @@
 """The state machine of an import, against a source that is slow, mistaken or gone."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Close, Hold, Lost, Received, Resume, Send, Tick

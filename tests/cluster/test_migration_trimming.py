@@ -1,7 +1,5 @@
 """The copy that an atomic slot migration leaves over is deleted, and no other key."""
 
-from __future__ import annotations
-
 from itertools import count
 
 import pytest

@@ -1,7 +1,5 @@
 """When a replica logs why it has not replaced its primary."""
 
-from __future__ import annotations
-
 from pyredis.base.interfaces.machine import Log
 from pyredis.cluster.model.failover import Obstacle
 from pyredis.cluster.rules import cron, obstacles

@@ -1,7 +1,5 @@
 """The operator's procedures in the simulator, and the random campaign that uses them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.render import render

@@ -5,8 +5,6 @@
 primary and its return.
 """
 
-from __future__ import annotations
-
 import gzip
 from collections import Counter
 from pathlib import Path

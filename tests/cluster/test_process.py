@@ -1,7 +1,5 @@
 """Cluster nodes as real processes: with redis-server and redis-cli, TLS, and ``nodes.conf``."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

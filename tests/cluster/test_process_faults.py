@@ -1,7 +1,5 @@
 """Real processes that stall, stop reading, or lose their last replica."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

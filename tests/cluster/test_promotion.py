@@ -1,7 +1,5 @@
 """A whole node in failovers that overlap or follow each other: as voter, candidate and primary."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Received

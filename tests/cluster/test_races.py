@@ -1,7 +1,5 @@
 """Regression tests for bugs that random simulations have found, each as a minimal scenario."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The README matches the code: diagrams, files and functions."""
 
-from __future__ import annotations
-
 import re
 from enum import Enum
 from pathlib import Path

@@ -1,7 +1,5 @@
 """MOVED, ASK and the other routing errors of a cluster node, with redis-server's replies."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

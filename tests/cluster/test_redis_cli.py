@@ -1,7 +1,5 @@
 """Every subcommand of ``redis-cli --cluster``, on a pyredis cluster and on a Redis cluster."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

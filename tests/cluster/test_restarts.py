@@ -1,7 +1,5 @@
 """What a whole node remembers after a crash or a power cut, and what it does with its keys then."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 

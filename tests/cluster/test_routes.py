@@ -4,8 +4,6 @@ Two nodes receive the same requests. One has no fast path, so it checks every re
 must give the same replies and hold the same data, however the slots change meanwhile.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Properties of claims, epochs and failure detection, on hand-built views."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

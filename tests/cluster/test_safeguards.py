@@ -1,7 +1,5 @@
 """Each safeguard is necessary: a scenario passes with it, and fails a check without it."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model.nodes import KnownNode

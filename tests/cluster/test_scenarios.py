@@ -1,7 +1,5 @@
 """Runs the cluster scenarios in ``scenarios/`` in the simulator."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

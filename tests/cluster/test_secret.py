@@ -1,7 +1,5 @@
 """With a secret, a stranger on the bus port can neither join nor influence a cluster."""
 
-from __future__ import annotations
-
 from random import Random
 from types import SimpleNamespace
 from typing import Any

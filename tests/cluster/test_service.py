@@ -1,7 +1,5 @@
 """The cluster service without a process: loading, replication offsets and ``nodes.conf``."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Connected, Send

@@ -1,7 +1,5 @@
 """Which clients a node serves, as roles, slots, settings and the cluster's state change."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """A failover ends the subscriptions to sharded channels, on the same nodes as in Redis."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis import local

@@ -1,7 +1,5 @@
 """``auto-failover-on-shutdown``: off by default, and never to a replica that may lose data."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model.messages import MFSTART

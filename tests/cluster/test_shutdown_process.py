@@ -1,7 +1,5 @@
 """Failover on shutdown, with real processes."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 

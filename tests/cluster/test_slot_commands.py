@@ -1,7 +1,5 @@
 """CLUSTERSCAN, CLUSTER FLUSHSLOT, and the load of slots."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

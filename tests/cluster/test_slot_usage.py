@@ -1,7 +1,5 @@
 """The totals of CLUSTER SLOT-STATS when the setting changes, as observed on Redis 8.8."""
 
-from __future__ import annotations
-
 from pyredis.cluster.model.slots import slot_of
 from pyredis.cluster.server.slot_usage import SlotUsage
 from tests.support import EngineClient

@@ -1,7 +1,5 @@
 """Keys and slots: the documentation's examples, and sets of slots against Python's own."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from random import Random
 

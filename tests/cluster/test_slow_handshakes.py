@@ -1,7 +1,5 @@
 """A node whose TLS handshakes on the bus take more than half the node timeout still rejoins."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

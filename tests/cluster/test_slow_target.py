@@ -1,7 +1,5 @@
 """The handoff of an atomic migration with a target that is slow, silent or dishonest."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 The other modules test the rules with one node timeout and three voters. These tests vary both.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """A whole node while members join, leave and move, and while replicas migrate between shards."""
 
-from __future__ import annotations
-
 import struct
 
 import pytest

@@ -1,7 +1,5 @@
 """The options and directives that a cluster node has from Valkey."""
 
-from __future__ import annotations
-
 from pyredis.testing import Cluster
 from tests.cluster.scenes import run
 

@@ -11,8 +11,6 @@ Each member has a stub server (a replication offset and a primary) and a string 
 The safety invariants are checked at every step; ``check_settled`` checks the final state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import Any

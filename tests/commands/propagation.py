@@ -1,7 +1,5 @@
 """A primary and its replica in one process, which are compared after each request."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

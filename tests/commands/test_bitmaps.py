@@ -1,7 +1,5 @@
 """Bitmap commands compared with redis-server: every option, error and range boundary."""
 
-from __future__ import annotations
-
 import random
 import re
 

@@ -1,7 +1,5 @@
 """CLIENT and MONITOR: inspecting, killing and pausing connections."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

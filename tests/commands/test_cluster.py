@@ -1,7 +1,5 @@
 """Cluster commands with cluster mode disabled."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.commands.table import command_table

@@ -1,7 +1,5 @@
 """CONFIG: permissions, errors and replies. The effects of settings are tested elsewhere."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Authentication, protocol versions, databases, PING; replies compared with real Redis."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.version import REDIS_VERSION

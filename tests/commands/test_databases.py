@@ -1,7 +1,5 @@
 """DBSIZE, FLUSHDB, FLUSHALL, SWAPDB."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """DEBUG, compared with redis-server where the replies should agree."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.commands.server.debug import table_slots

@@ -1,7 +1,5 @@
 """Every command is sent to pyredis and Redis, with its minimum arity and one argument fewer."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Geospatial commands: digits, ordering and errors, compared with redis-server."""
 
-from __future__ import annotations
-
 import math
 import random
 from itertools import product

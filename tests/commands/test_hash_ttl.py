@@ -4,8 +4,6 @@ Replies, errors, events and propagation follow the documentation and the tests o
 A test says so where those leave the behavior open.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The Hash type compared with a dict, and the hash commands compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from dataclasses import dataclass

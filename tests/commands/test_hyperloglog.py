@@ -1,7 +1,5 @@
 """HyperLogLog: the same bytes, estimates and errors as redis-server."""
 
-from __future__ import annotations
-
 import random
 import re
 import struct

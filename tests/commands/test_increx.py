@@ -1,7 +1,5 @@
 """INCREX and DELIFEQ. The replies were recorded from Redis 8.8.0 and Valkey 9.1.0."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import EngineClient, new_client

@@ -1,7 +1,5 @@
 """COMMAND and its subcommands. The data for each command are compared in test_specs."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Generic key commands, compared with redis-server where it supports them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The list type compared with a Python list, and the list commands compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -1,7 +1,5 @@
 """MIGRATE to redis-server, from redis-server and from pyredis."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

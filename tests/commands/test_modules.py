@@ -1,7 +1,5 @@
 """The MODULE command. No module can be loaded; ``tests/modules`` tests MODULE LIST."""
 
-from __future__ import annotations
-
 from tests.support import DifferentialClient, RedisProcess, new_client
 
 

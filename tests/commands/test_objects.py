@@ -1,7 +1,5 @@
 """OBJECT and its subcommands."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any

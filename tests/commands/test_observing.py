@@ -1,7 +1,5 @@
 """HOTKEYS and COMMANDLOG, which observe calls only while they are turned on."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

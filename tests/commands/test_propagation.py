@@ -4,8 +4,6 @@ The commands come from the command table, and their requests from the ``usage`` 
 new command is tested without a change here, unless it needs arguments that cannot be guessed.
 """
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -3,8 +3,6 @@
 ``docs/features.md`` lists these differences.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The arguments that all scanning commands share."""
 
-from __future__ import annotations
-
 from dataclasses import astuple
 
 import pytest

@@ -1,7 +1,5 @@
 """TIME, LOLWUT, SHUTDOWN, SLOWLOG and ROLE."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.version import REDIS_VERSION

@@ -1,7 +1,5 @@
 """The Set type compared with a Python set, and the set commands compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from collections.abc import Iterator

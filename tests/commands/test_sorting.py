@@ -1,7 +1,5 @@
 """SORT and SORT_RO against a real server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import DifferentialClient, EngineClient

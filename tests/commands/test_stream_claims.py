@@ -1,7 +1,5 @@
 """XACK, XPENDING, XCLAIM and XAUTOCLAIM."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 The expectations follow the documentation and the tests of Redis 8.2.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.data.structures.streams import Stream

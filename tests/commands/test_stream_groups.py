@@ -1,7 +1,5 @@
 """Consumer groups: pending entry lists compared with a model, and XGROUP with redis-server."""
 
-from __future__ import annotations
-
 import gc
 from typing import Any
 

@@ -1,7 +1,5 @@
 """XINFO for streams, groups and consumers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Idempotent producers (XADD IDMP) and released entries (XNACK)."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """XREAD and XREADGROUP, blocking and non-blocking."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

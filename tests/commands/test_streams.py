@@ -1,7 +1,5 @@
 """Streams: adding, trimming, deleting and reading entries, compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

@@ -4,8 +4,6 @@ The expectations follow the documentation and Redis' own tests. A test says so w
 the behavior open.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

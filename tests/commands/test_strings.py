@@ -1,7 +1,5 @@
 """String commands compared with redis-server; propagation and storage are tested separately."""
 
-from __future__ import annotations
-
 import random
 import re
 

@@ -1,7 +1,5 @@
 """MULTI, EXEC and WATCH: errors, conditions, and atomic propagation."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.protocol.resp import encode_command

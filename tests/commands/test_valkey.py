@@ -1,7 +1,5 @@
 """Commands and options that come from Valkey, and the LRM eviction policies of Redis 8.6."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import EngineClient, new_client

@@ -1,7 +1,5 @@
 """Unions, intersections and differences: against a real server."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Ranges of sorted sets: every command, option and error against a real server."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

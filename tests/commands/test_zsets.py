@@ -1,7 +1,5 @@
 """Single-member sorted set commands, compared with redis-server where possible."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.commands.zsets import A_TO_D, events, follow, select_protocol, zset_of

@@ -1,7 +1,5 @@
 """Helpers for the tests of sorted sets."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.data.structures.zset import ZSet

@@ -1,7 +1,5 @@
 """``compat.bugs`` rejects wrong verdicts, and the fault search finds the known bugs."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections import Counter

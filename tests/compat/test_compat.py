@@ -1,7 +1,5 @@
 """The differential test harness in ``compat/``: a short run, and its components."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 ``python -m compat.deploy`` runs the checks.
 """
 
-from __future__ import annotations
-
 import re
 
 import pytest

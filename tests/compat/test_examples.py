@@ -1,7 +1,5 @@
 """The sections of ``examples/README.md`` do what they say."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

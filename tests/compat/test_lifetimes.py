@@ -1,7 +1,5 @@
 """The logic of the comparison of expiry and eviction: workloads, measures and distances."""
 
-from __future__ import annotations
-
 import pytest
 
 from compat.lifetimes.ledger import Ledger, Reading

@@ -4,8 +4,6 @@ Each mutant corrupts the reply of one command in one way. A few random sequences
 and of one that creates data for it, must expose it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any

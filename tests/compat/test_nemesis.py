@@ -1,7 +1,5 @@
 """The verdicts of ``python -m compat.nemesis``, on invented records."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import nullcontext
 from functools import partial

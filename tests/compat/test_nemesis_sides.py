@@ -1,7 +1,5 @@
 """The columns that ``python -m compat.nemesis`` compares differ only as their headings say."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

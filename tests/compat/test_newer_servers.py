@@ -1,7 +1,5 @@
 """pyredis compared with Redis 8.8.0 and Valkey 9.1.0, which micromamba installs on first use."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The programs redis-cli 8.8 and valkey-cli 9.1 against pyredis."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

@@ -5,8 +5,6 @@ the reply of COMMAND DOCS, and the replies of all HELP subcommands. Only the syn
 are exempt, because compatible servers have the same syntax.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing

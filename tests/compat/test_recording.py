@@ -1,7 +1,5 @@
 """pyredis answers as Redis 8.8 did in the recording; see compat/README.md."""
 
-from __future__ import annotations
-
 import ast
 import re
 import sys

@@ -1,7 +1,5 @@
 """With ``ha-extensions none``, the simulator agrees with the recording of Redis 8.8."""
 
-from __future__ import annotations
-
 import pytest
 
 from compat.scenarios import recording

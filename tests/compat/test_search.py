@@ -1,7 +1,5 @@
 """The checks of search accept what is right, and notice what is wrong."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

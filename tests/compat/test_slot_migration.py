@@ -5,8 +5,6 @@ end each counter must have that value, and must exist on the owner of its slot a
 primary. The client rests while a primary is killed, so replication itself may lose nothing.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

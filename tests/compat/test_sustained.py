@@ -1,7 +1,5 @@
 """The logic of the comparison under sustained load: its loads, figures and verdicts."""
 
-from __future__ import annotations
-
 import math
 from typing import Any
 

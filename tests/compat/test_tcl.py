@@ -1,7 +1,5 @@
 """The harness for Redis' Tcl tests: parsing, comparison, ports and cleanup. Needs no download."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import threading

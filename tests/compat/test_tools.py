@@ -1,7 +1,5 @@
 """Compatibility tooling: classification of a test suite's results, and the command matrix."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """After CONFIG REWRITE, a file with includes still loads and yields the same configuration."""
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Each closing question of a lesson has a model answer, and what the answers state is true."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Each experiment's change, made in a copy of the source, has the effect that its answer states."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

@@ -1,7 +1,5 @@
 """A caption finds its typed event, and its checks see the frame that the student sees."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.course.captions import Position, advance, check_caption, parse_moment

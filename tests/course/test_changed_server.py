@@ -1,7 +1,5 @@
 """The lab in a checkout whose server a student has edited."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The lessons and pitfalls are true, and the code that presents them handles wrong input."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The requests of the course's page. test_course_page.py and test_site.py use the page."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

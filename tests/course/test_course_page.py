@@ -1,7 +1,5 @@
 """The course in headless Chromium. Every test fails on a console error or a foreign request."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

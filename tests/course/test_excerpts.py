@@ -1,7 +1,5 @@
 """A lesson shows the installed source of the deciding function, with the values of its run."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.course.document import CourseError, Document, parse_document

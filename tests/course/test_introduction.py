@@ -1,7 +1,5 @@
 """The introduction of the first page: the facts that it states, and how the page shows it."""
 
-from __future__ import annotations
-
 import json
 import re
 from functools import cache

@@ -1,7 +1,5 @@
 """The built-in lessons and pitfalls open with a picture, and their answers cannot be guessed."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The screens of all lessons and pitfalls in Chromium, judged by ``soak/lesson_screens.py``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice
 from typing import Any

@@ -1,7 +1,5 @@
 """The course keeps a student's work, and says "done", "Right" and "Passed" only if that is so."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The static site in headless Chromium. The soak check ``site-stories`` runs all scenarios."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ A task has a *goal*, which fails on the unchanged server, and a *guard*, which p
 answers have a third scenario, the *price*. In their diffs, ``@@`` names a function or a class.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

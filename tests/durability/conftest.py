@@ -1,7 +1,5 @@
 """Fixtures that provide recorded servers, which the tests start themselves."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 

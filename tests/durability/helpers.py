@@ -1,7 +1,5 @@
 """What a data node would load from the files of a recorded moment, and common steps."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 from os.path import basename

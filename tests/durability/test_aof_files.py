@@ -1,7 +1,5 @@
 """The AOF's files and their manifest: no power cut at any call loses a key that was safe."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 
 import pytest

@@ -1,7 +1,5 @@
 """What the AOF holds when a reply is sent: the three policies, WAITAOF, and a failing disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.protocol.resp import encode_command

@@ -1,7 +1,5 @@
 """What nodes.conf holds when a cluster node reveals its ID, a vote, an epoch or its slots."""
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """CONFIG REWRITE and ACL SAVE, with files that are not in the working directory."""
 
-from __future__ import annotations
-
 import errno
 from os.path import dirname
 

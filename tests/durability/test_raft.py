@@ -1,7 +1,5 @@
 """What a Raft member would restart with, whenever it has voted, acknowledged or replied."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

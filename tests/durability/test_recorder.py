@@ -1,7 +1,5 @@
 """The recorder and its model of power cuts, on small programs that are right or have one flaw."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.durability.helpers import (

@@ -1,7 +1,5 @@
 """What a replica has on its disk when it acknowledges, and a primary when it sends."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.replication.divergence import MARKER

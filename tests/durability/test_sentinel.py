@@ -1,7 +1,5 @@
 """What a Sentinel's file holds when it reveals its ID, a vote, a setting or a new primary."""
 
-from __future__ import annotations
-
 from tests.durability.helpers import (
     FORKS,
 )

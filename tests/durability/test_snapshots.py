@@ -1,7 +1,5 @@
 """The RDB file is replaced in one step, and is durable before the server says that it has saved."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.durability.helpers import (

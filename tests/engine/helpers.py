@@ -1,7 +1,5 @@
 """What the tests of the fast path compare: command statistics and propagated bytes."""
 
-from __future__ import annotations
-
 from tests.support import EngineClient
 
 

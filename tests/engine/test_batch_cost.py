@@ -1,7 +1,5 @@
 """Clients that take no part in an event loop iteration do not add to the lines it executes."""
 
-from __future__ import annotations
-
 from typing import Final
 
 import pytest

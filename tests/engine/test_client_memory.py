@@ -1,7 +1,5 @@
 """Client memory accounting, and eviction of the largest clients at maxmemory-clients."""
 
-from __future__ import annotations
-
 import re
 import tracemalloc
 

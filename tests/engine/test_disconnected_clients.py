@@ -1,7 +1,5 @@
 """A disconnected client or replica is freed immediately, without a garbage collection."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable, Iterator
 

@@ -1,7 +1,5 @@
 """After a server has decided to exit, it does no more work, whatever the cause of the exit."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import socket

@@ -1,7 +1,5 @@
 """Fairness: a client with a long pipeline does not make other clients wait for all of it."""
 
-from __future__ import annotations
-
 import random
 import socket
 

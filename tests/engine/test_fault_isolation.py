@@ -6,8 +6,6 @@ functions is maintained: a first run records all functions that a workload calls
 them is made to fail once. Only a failure to write the AOF stops the server, without replies.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

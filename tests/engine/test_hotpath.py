@@ -1,7 +1,5 @@
 """The optimized request loop (hot path) and the general one behave identically."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """Every command has the same effect on the hot path as on the general path, in every mode."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

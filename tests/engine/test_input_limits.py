@@ -1,7 +1,5 @@
 """The limits on what a client may send, at the last byte that is allowed and at the next."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.protocol.resp import encode_command

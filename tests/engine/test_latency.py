@@ -1,7 +1,5 @@
 """The latency monitor and LATENCY."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.engine.latency import SAMPLES_MAX, LatencyMonitor, Series, graph, report

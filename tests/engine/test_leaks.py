@@ -1,7 +1,5 @@
 """Errors create no reference cycles: the locals of the failing frame are freed immediately."""
 
-from __future__ import annotations
-
 import gc
 
 import pytest

@@ -1,7 +1,5 @@
 """Output buffer limits and their time limits. The tests simulate the sending of output."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.engine.limits import check_output

@@ -1,7 +1,5 @@
 """A command sees the present time, however long the earlier commands of its batch have taken."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -17,8 +17,6 @@ see a check that is deferred to the end of the batch. The promises, and where th
 11. ``used_memory_dataset`` depends only on the data (overview.py).
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence

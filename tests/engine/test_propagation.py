@@ -4,8 +4,6 @@ The command sequences are in ``compat/corpus/propagation.txt``; ``compat/differe
 runs them on both servers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

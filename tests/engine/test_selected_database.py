@@ -1,7 +1,5 @@
 """A command works on its own client's database, however it comes to run and whoever ran before."""
 
-from __future__ import annotations
-
 from itertools import product
 
 import pytest

@@ -1,7 +1,5 @@
 """Blocked and paused clients, and the order in which they are served afterwards."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """Waits that overlap or follow each other: blocking commands, their timeouts, and pauses."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.protocol.client.info import parse_info

@@ -5,8 +5,6 @@ machine cannot cause a failover that the test did not ask for. They do not use t
 ``pyredis.local``, which list all members in advance: discovery must work under each setting, too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

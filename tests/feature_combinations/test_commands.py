@@ -4,8 +4,6 @@ Command handlers are shared between kinds of server that are built from differen
 handler that needs a component which its server lacks fails with "internal error".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final

@@ -5,8 +5,6 @@ operation an application writes new keys; afterwards it must be able to read eve
 written.
 """
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any, Final

@@ -7,8 +7,6 @@ A verb that changes the state of a process needs no entry here: its example is m
 and the story must show the states of its ``leads_to``. Any other verb needs one in ``EFFECTS``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Final

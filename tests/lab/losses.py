@@ -1,7 +1,5 @@
 """Scenarios, planted bugs and assertions for the tests of the causes of lost writes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyredis.lab.checks.losses import Cause

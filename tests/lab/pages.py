@@ -1,7 +1,5 @@
 """Reads and operates the lab's pages in a browser."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from typing import Any

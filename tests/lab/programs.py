@@ -1,7 +1,5 @@
 """The other end of a simulated connection, for tests of the network and of nodes."""
 
-from __future__ import annotations
-
 from pyredis.lab.world.network import Endpoint
 
 

@@ -1,7 +1,5 @@
 """A lesson, scenarios and recorded runs that several tests of the lab use."""
 
-from __future__ import annotations
-
 import functools
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Each verb of the scenario language is complete: its text, its hosts and its simulated effect."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The defaults and limits of the options of ``pyredis lab``, and the command ``serve``."""
 
-from __future__ import annotations
-
 import re
 from argparse import ArgumentTypeError
 from typing import Any

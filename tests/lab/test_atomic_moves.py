@@ -1,7 +1,5 @@
 """Atomic moves in the lab: ``when``, ``abort``, the story, and the defects that the checks find."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.extensions.keep_keys import KeepKeys

@@ -5,8 +5,6 @@ that cause and must be violations. Correct servers do not lose writes in these w
 inject a defect (a ``Plant``).
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.losses import Cause

@@ -1,7 +1,5 @@
 """Each checker detects a defect that is injected into the state of a server."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

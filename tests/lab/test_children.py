@@ -1,7 +1,5 @@
 """Simulated child processes: deferred file writes, pipes, and termination by signals."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 

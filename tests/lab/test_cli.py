@@ -1,7 +1,5 @@
 """The command line of ``pyredis lab``: output, exit status and error messages."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

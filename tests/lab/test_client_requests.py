@@ -1,7 +1,5 @@
 """What a simulated client sends, and when, to servers whose replies a test dictates."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Simulated clients: their workload, their numbered writes, and reconnection."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """The condition ``agree`` takes several commands, between which a real cluster may change."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

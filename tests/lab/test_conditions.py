@@ -1,7 +1,5 @@
 """Every kind of condition survives the way to text and back, with random values in its fields."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from typing import get_args

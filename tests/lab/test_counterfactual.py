@@ -1,7 +1,5 @@
 """The causes that experiments find: needed steps, repairs, and harmless steps."""
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import Any
 

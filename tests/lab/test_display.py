@@ -1,7 +1,5 @@
 """The lab's tables and progress displays, in a pipe and on a terminal."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """The names and addresses of a simulated host, and resolvers that are slow or fail."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.run.simulation import Simulation

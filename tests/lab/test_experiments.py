@@ -1,7 +1,5 @@
 """Settings, hosts, ``primary``, ``outage`` and client options; ``lab compare`` and ``lab new``."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

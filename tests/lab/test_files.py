@@ -1,7 +1,5 @@
 """Simulated configuration files are durable only after they have been synced."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

@@ -1,7 +1,5 @@
 """Groups with Sentinels in scenario files: statements, conditions, clients, safeguards."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.run.safeguards import Safeguard, without

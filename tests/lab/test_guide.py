@@ -1,7 +1,5 @@
 """The commands in the lab's guide print what is shown."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``pyredis lab hunt``: where it places faults, what it finds, and what it reports."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Which earlier event a story links a decision to, in events built by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

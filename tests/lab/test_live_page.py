@@ -1,7 +1,5 @@
 """The page of ``pyredis up --web``, with a simulated story that grows with each request."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Lost writes are reported with their causes, and a run that checks nothing fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -4,8 +4,6 @@ Each scenario has a fault or a command that could pass for the cause. It succeed
 fails when the defect is planted.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.losses import Cause

@@ -4,8 +4,6 @@
 a campaign or a scenario must first reach a situation in which the defect matters.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from typing import Any

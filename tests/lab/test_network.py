@@ -1,7 +1,5 @@
 """The simulated network: order, delay, partitions, resets, refusals, and slow readers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """A simulated server: loading, crashes, pauses, disk waits, timers and child processes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """How a story finds outages and their phases, in events that are built by hand."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``pyredis lab run --html``: the page as a file. test_viewer.py opens it in a browser."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 import json

@@ -1,7 +1,5 @@
 """What the page draws of data, walls and votes; its diagram, presentation, links and export."""
 
-from __future__ import annotations
-
 import math
 import re
 from pathlib import Path

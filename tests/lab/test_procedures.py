@@ -1,7 +1,5 @@
 """The commands that the operator of a cluster sends, in each state that slot 0 can be left in."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model.slots import ALL

@@ -1,7 +1,5 @@
 """When the program of a simulated host runs, and what the host records for the checkers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

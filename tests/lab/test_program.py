@@ -4,8 +4,6 @@ The example has the parts of any monitoring program: an outgoing link, a durable
 listening port.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Close, Connect, Connected, Event, Lost, Received, Send

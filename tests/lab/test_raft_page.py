@@ -1,7 +1,5 @@
 """The picture of a Raft group in headless Chromium."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Any
 

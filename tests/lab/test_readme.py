@@ -4,8 +4,6 @@ Numbers may differ, since they change with every detail of the server. ``...`` s
 or any lines.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The garbage collector's settings for simulations keep no finished run in memory."""
 
-from __future__ import annotations
-
 import gc
 import weakref
 

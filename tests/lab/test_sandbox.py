@@ -1,7 +1,5 @@
 """The sandbox in headless Chromium. Every test fails on a console error or a foreign request."""
 
-from __future__ import annotations
-
 import shlex
 import subprocess
 import sys

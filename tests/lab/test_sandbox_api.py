@@ -1,7 +1,5 @@
 """The sandbox's API and its commands. test_sandbox.py and test_site.py use the page."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The sandbox keeps what was typed, says only what is so, and works by touch and by keyboard."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Scenario files: parsing, error messages and rendering."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Unusual input to the scenario language is either understood as it is meant, or refused."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.course.document import parse_document

@@ -1,7 +1,5 @@
 """The scenarios in ``tests/scenarios`` and ``tests/soak``, and the built-in ones, succeed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

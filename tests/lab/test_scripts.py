@@ -1,7 +1,5 @@
 """An endless Lua script ends a simulated run, in which no timeout can end the script."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome

@@ -1,7 +1,5 @@
 """The shrinker returns a minimal scenario that fails in the same way."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any
 

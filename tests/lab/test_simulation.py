@@ -1,7 +1,5 @@
 """Complete runs: determinism, and the effects of a scenario's steps and expectations."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

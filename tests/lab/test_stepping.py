@@ -1,7 +1,5 @@
 """A simulation that is run in parts, and given steps while it runs."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.model import ScenarioError

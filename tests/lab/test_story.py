@@ -1,7 +1,5 @@
 """The recorded events of a run (its story): content, summary, file format and ``lab explain``."""
 
-from __future__ import annotations
-
 import copy
 import json
 import re

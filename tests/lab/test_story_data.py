@@ -1,7 +1,5 @@
 """What a story says about the servers' data and votes, compared with their own replies."""
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

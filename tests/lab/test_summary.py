@@ -1,7 +1,5 @@
 """The summary of a story: what shares a line, what is left out, and how it is worded."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

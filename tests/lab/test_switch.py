@@ -1,7 +1,5 @@
 """The action ``switch``, and the vocabulary that scenarios share with ``pyredis up``."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """A story says why a sync was full, and why a replica got none."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Traces: hashes, and records as text."""
 
-from __future__ import annotations
-
 from pyredis.lab.world.trace import Record, Trace, show_record
 from pyredis.protocol.resp import encode_command
 

@@ -23,8 +23,6 @@ input for the last command, and one with ``|`` is output. All other lines are co
     document FILE      prints the block that each line of input adds to a lesson, or the error
 """
 
-from __future__ import annotations
-
 import io
 import json
 import re

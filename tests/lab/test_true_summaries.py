@@ -1,7 +1,5 @@
 """Each sentence of a summary is true, by the checker of ``python -m tests.soak summaries``."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Invalid ``config`` lines are reported with their scenario line before the run starts."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.run.validation import check_config

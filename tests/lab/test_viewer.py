@@ -1,7 +1,5 @@
 """The lab's page in headless Chromium. Every test fails on a console error or a network request."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario

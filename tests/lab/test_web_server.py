@@ -1,7 +1,5 @@
 """The HTTP server of the lab's pages."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """``pyredis lab run --verbose`` prints whole messages with names, and all of a reply to WHY."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

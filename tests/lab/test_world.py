@@ -1,7 +1,5 @@
 """Virtual time: event order, random streams, clock drift and jumps."""
 
-from __future__ import annotations
-
 from pyredis.lab.world.clock import EPOCH_MS, SimClock
 from pyredis.lab.world.world import US_PER_S, World
 

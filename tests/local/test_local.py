@@ -1,7 +1,5 @@
 """``pyredis.local``: processes, and each kind of group."""
 
-from __future__ import annotations
-
 import signal
 import socket
 import sys

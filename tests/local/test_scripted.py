@@ -1,7 +1,5 @@
 """``pyredis.local`` with stand-ins for the processes, their replies and the clock."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

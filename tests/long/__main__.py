@@ -11,8 +11,6 @@ Random jobs take their seeds from the commit's hash. So confirm a repair with --
 would draw other cases than the one that failed. The output of a job is in build/long/NAME.log.
 """
 
-from __future__ import annotations
-
 import argparse
 import subprocess
 import sys

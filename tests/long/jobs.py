@@ -1,7 +1,5 @@
 """Reads the table of jobs. The head of ``jobs.toml`` describes its fields."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

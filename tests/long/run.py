@@ -1,7 +1,5 @@
 """The test that runs one job. No tier collects this file, since its name lacks ``test_``."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 import subprocess

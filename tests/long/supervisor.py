@@ -6,8 +6,6 @@ ended. Killing its own children until none is left therefore ends all descendant
 process.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -1,7 +1,5 @@
 """The verdicts of ``make test-long``, with small jobs in a temporary repository."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -3,8 +3,6 @@
 A measured rate may exceed its bound by three standard deviations of the sample.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections import Counter

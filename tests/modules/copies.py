@@ -1,7 +1,5 @@
 """Copies of a server's state, made in each of the ways in which it is saved or sent."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """One example for each family. It is all that ``test_families.py`` needs to test a new family."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

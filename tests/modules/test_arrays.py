@@ -1,7 +1,5 @@
 """Arrays: what the comparisons with Redis 8.8 in ``compat/`` do not cover, and recorded replies."""
 
-from __future__ import annotations
-
 from random import Random
 from unittest import mock
 

@@ -4,8 +4,6 @@ The keys are few and shared, and the values are edge cases, so that commands mee
 results, fail halfway, and cross renames, copies and expiry.
 """
 
-from __future__ import annotations
-
 import re
 from random import Random
 from typing import Any, Final

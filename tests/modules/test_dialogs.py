@@ -5,8 +5,6 @@ request is split at spaces, and ``{3:a# b}`` stands for ``a0 b a1 b a2 b``. In a
 any text, and ``-TEXT`` is an error that contains the text. An empty line starts a new server.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Every family works with every feature of the server. A family joins in ``examples.py``."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

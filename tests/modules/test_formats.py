@@ -3,8 +3,6 @@
 The real values are not in the repository. They are in the folder that PYREDIS_SAMPLES names.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import math

@@ -1,7 +1,5 @@
 """JSON: paths, replies in both protocols, atomicity, propagation and hostile input."""
 
-from __future__ import annotations
-
 import json
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """The examples in docs/modules.md run as they are printed."""
 
-from __future__ import annotations
-
 import re
 
 from tests.support import ROOT

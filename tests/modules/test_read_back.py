@@ -1,7 +1,5 @@
 """The values of every family are read back, also if their names and contents are keywords."""
 
-from __future__ import annotations
-
 import re
 from importlib import import_module
 from typing import Any

@@ -1,7 +1,5 @@
 """Time series: what spans several keys, what depends on the clock, and the limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Time series agree with a naive model: a dict of all samples, from which everything is derived."""
 
-from __future__ import annotations
-
 import math
 import statistics
 from random import Random

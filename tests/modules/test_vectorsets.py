@@ -1,7 +1,5 @@
 """Vector sets: the graph, filters, limits, and replies that were recorded from Redis 8.8."""
 
-from __future__ import annotations
-
 import json
 import math
 import struct

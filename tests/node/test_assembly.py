@@ -1,7 +1,5 @@
 """``build_node``: nodes of every kind in one process, on real and in-memory disks."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """``cluster-compatibility-sample-ratio``. The expected counts are those of Redis 8.8.0."""
 
-from __future__ import annotations
-
 import itertools
 import shlex
 from collections.abc import Callable

@@ -4,8 +4,6 @@ It has two state machines whose links have the same number, and runs both on soc
 simulator.
 """
 
-from __future__ import annotations
-
 import asyncio
 import random
 import sys

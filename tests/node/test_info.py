@@ -1,7 +1,5 @@
 """INFO: the fields of Redis, in the same order, with correct values."""
 
-from __future__ import annotations
-
 import itertools
 import os
 

@@ -1,7 +1,5 @@
 """Graceful shutdown of a primary whose replicas lag behind."""
 
-from __future__ import annotations
-
 from pyredis.node.shutdown import ShutdownOptions
 from pyredis.protocol.resp import encode_command
 from tests.replication.helpers import chain, trio

@@ -1,7 +1,5 @@
 """Tracebacks for the log, with and without client data."""
 
-from __future__ import annotations
-
 from pyredis.base.defects import traceback_lines
 
 

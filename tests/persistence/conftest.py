@@ -1,7 +1,5 @@
 """Files and payloads are exchanged with the system's redis-server, which is usually older."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import RedisProcess

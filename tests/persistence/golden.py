@@ -1,7 +1,5 @@
 """A value of every RDB type and encoding, written by hand in hex, with its meaning."""
 
-from __future__ import annotations
-
 from typing import Any
 
 X65 = "78" * 65

@@ -1,7 +1,5 @@
 """The AOF base file is written in either format, and is either complete and durable or absent."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.persistence.aof import base

@@ -1,7 +1,5 @@
 """The dataset as commands: in bounded batches, none of them empty."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -4,8 +4,6 @@ Necessary differences are normalized: timestamps and the case of command names. 
 commands are tested elsewhere.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator

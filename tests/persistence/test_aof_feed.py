@@ -1,7 +1,5 @@
 """Appending to the AOF: when data are written, when they are durable, and how failures behave."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from typing import Any

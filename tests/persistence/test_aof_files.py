@@ -1,7 +1,5 @@
 """The files of the AOF: legacy files, unrelated files and obsolete files."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 

@@ -1,7 +1,5 @@
 """The AOF lifecycle: startup, enabling and disabling, and administrative commands."""
 
-from __future__ import annotations
-
 import errno
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Loading the AOF: failing commands, truncation and fatal damage."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

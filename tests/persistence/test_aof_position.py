@@ -1,7 +1,5 @@
 """The position of an AOF in the replication stream: written, loaded, and read from the file."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The AOF of real processes: restarts, kills, full disks, and files of redis-server."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

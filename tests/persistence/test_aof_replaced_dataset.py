@@ -1,7 +1,5 @@
 """The dataset is replaced in each state of the AOF: a restart must not bring the old one back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """AOF rewrites: their triggers and their failures."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import random

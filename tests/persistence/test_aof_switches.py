@@ -1,7 +1,5 @@
 """What crosses a switch of the AOF file or a restart: the selected database, and transactions."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

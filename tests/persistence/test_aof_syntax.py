@@ -1,7 +1,5 @@
 """Parsing an append-only file: any fragmentation and any kind of damage."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

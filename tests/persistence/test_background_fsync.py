@@ -1,7 +1,5 @@
 """Writes, waiting clients and changes of the file that overlap a background fsync of the AOF."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

@@ -1,7 +1,5 @@
 """Streaming from a child through a pipe: completeness, backpressure and no leftover children."""
 
-from __future__ import annotations
-
 import os
 import random
 import select

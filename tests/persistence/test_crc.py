@@ -1,7 +1,5 @@
 """The CRC64 in pure Python, which replaces the extension where that cannot be loaded."""
 
-from __future__ import annotations
-
 import random
 
 from pyredis.data.codec.crc import crc64, table_crc64

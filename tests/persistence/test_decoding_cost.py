@@ -1,7 +1,5 @@
 """A small payload cannot stall the server: the cost of decoding is bounded by its size."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 

@@ -1,7 +1,5 @@
 """The real disk and the simulated disk both satisfy the contract of the disk port."""
 
-from __future__ import annotations
-
 import errno
 import os
 import random

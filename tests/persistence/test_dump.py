@@ -1,7 +1,5 @@
 """DUMP and RESTORE: values round-trip through redis-server."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

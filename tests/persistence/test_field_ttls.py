@@ -1,7 +1,5 @@
 """Hashes with field TTLs in the RDB format of Redis 7.4."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

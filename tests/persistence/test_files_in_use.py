@@ -1,7 +1,5 @@
 """Files that are being written, read or sent while another operation needs them."""
 
-from __future__ import annotations
-
 import errno
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """RDB files of Redis 8, Valkey 9, KeyDB and Dragonfly are loaded, or rejected with a reason."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

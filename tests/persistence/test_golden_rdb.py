@@ -3,8 +3,6 @@
 Types 5, 11 and 16 to 19 were written by redis-server 7.0.15; the others are handmade.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 The expected verdicts were checked against both versions. Redis may crash later on such a value.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

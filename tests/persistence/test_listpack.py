@@ -1,7 +1,5 @@
 """Listpacks and the older compact encodings: ziplists, zipmaps and intsets."""
 
-from __future__ import annotations
-
 import contextlib
 
 import pytest

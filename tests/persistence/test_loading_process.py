@@ -4,8 +4,6 @@ Both load a long file of short strings with a delay for each key. The only diffe
 pyredis exposes no data until loading is complete.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

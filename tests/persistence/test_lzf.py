@@ -1,7 +1,5 @@
 """LZF: compressed data round-trip, and invalid input is rejected."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 

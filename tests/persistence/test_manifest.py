@@ -1,7 +1,5 @@
 """The AOF manifest: invalid input, updates, and atomic storage."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

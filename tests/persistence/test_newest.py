@@ -1,7 +1,5 @@
 """A start loads the newer of the snapshot and the AOF, or refuses."""
 
-from __future__ import annotations
-
 import os
 import random
 import time

@@ -1,7 +1,5 @@
 """A sample of the power-loss simulation, and proof that it detects durability violations."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.persistence.aof import syntax as aof_load

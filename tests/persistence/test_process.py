@@ -1,7 +1,5 @@
 """Persistence of real processes: restarts, children, signals, and files of redis-server."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -1,7 +1,5 @@
 """RDB files: interoperability with redis-server, all versions, fragmentation and damage."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import time

@@ -1,7 +1,5 @@
 """A server loads an RDB file: what it checks, what it replaces, and what it reports."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

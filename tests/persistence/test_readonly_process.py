@@ -4,8 +4,6 @@ Permissions do not restrict root. The servers therefore run in their own mount n
 directory is bind-mounted onto itself and can be remounted read-only for any user.
 """
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path

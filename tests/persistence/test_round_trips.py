@@ -1,7 +1,5 @@
 """Every way of storing the data restores all databases, expiration times and libraries."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """RDB saving and loading: scheduling, failure handling and real child processes."""
 
-from __future__ import annotations
-
 import errno
 import os
 import signal

@@ -1,7 +1,5 @@
 """When saves and rewrites start by themselves: Redis' limits from both sides, and repeatedly."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

@@ -1,7 +1,5 @@
 """Real servers in one folder: none writes the files of another."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.processes import info, running, until

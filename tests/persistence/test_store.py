@@ -1,7 +1,5 @@
 """Atomic replacement of a file: the order of its steps, and their failures."""
 
-from __future__ import annotations
-
 import errno
 import os
 from pathlib import Path

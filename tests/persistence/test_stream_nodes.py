@@ -1,7 +1,5 @@
 """Stream nodes in RDB data: by columns or left packed, they are the same as by rows."""
 
-from __future__ import annotations
-
 from itertools import accumulate, chain
 from typing import Any
 

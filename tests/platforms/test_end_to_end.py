@@ -6,8 +6,6 @@ needs nothing of ``tests/conftest.py``.
 Wine 8 sometimes keeps the sockets of a killed process open, so no test reuses the port of one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

@@ -1,7 +1,5 @@
 """The code paths of macOS, on a Linux Python from which epoll and ``/proc`` are hidden."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """The replacements for Lua's integer conversions on Windows agree with a 64-bit C library."""
 
-from __future__ import annotations
-
 import itertools
 from typing import Any
 

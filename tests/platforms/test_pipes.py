@@ -1,7 +1,5 @@
 """Both ways to exchange lines with a child behave alike, whatever the child does."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Callable, Iterator

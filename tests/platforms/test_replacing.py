@@ -1,7 +1,5 @@
 """Replacing a file: a failure leaves the old one, and the new one has the same access."""
 
-from __future__ import annotations
-
 import errno
 import os
 

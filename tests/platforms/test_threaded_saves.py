@@ -1,7 +1,5 @@
 """Background saves without fork: the copy of the dataset, and the thread that writes it."""
 
-from __future__ import annotations
-
 import asyncio
 import random
 from collections.abc import Callable, Iterator

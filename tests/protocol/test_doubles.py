@@ -4,8 +4,6 @@ Accepted input, rejected input and sums were compared with Redis 7.0. Formatted 
 rules in `format_double`, because 7.0 still prints %.17g.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Callable
 from fractions import Fraction

@@ -1,7 +1,5 @@
 """The lengths in a request, at every limit and in every parser."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing
 from random import Random

@@ -5,8 +5,6 @@ therefore given long runs of repeatable characters followed by an unexpected one
 take well under a millisecond on these, and quadratic ones take seconds.
 """
 
-from __future__ import annotations
-
 import importlib
 import pkgutil
 import re

@@ -1,7 +1,5 @@
 """The protocol: fragmentation, limits and garbage input, compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

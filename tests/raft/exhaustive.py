@@ -10,8 +10,6 @@ search. A step that only adds messages, such as a heartbeat, can be taken at onc
 not be explored if another has the same members and all of its messages.
 """
 
-from __future__ import annotations
-
 import argparse
 import heapq
 import itertools

@@ -1,7 +1,5 @@
 """Raft groups in scenarios: the language, the checks, the safeguards and the story."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome

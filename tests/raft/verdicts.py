@@ -10,8 +10,6 @@ The outcome can depend on who has the last write. So each case runs twice: that 
 first or the last followers. The doctor must say yes exactly if the group survives both times.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """Groups, crashes and checks for the tests of the startup guard."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support.group import Group, Member

@@ -1,7 +1,5 @@
 """Helpers for the replication tests: groups in a known state, and sample data."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pytest

@@ -1,7 +1,5 @@
 """Crashes a primary among real processes, starts it again at once, and measures the damage."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import time

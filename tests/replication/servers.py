@@ -9,8 +9,6 @@
 is a proxy between two servers that cuts the connection after a number of bytes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import random
 import select

@@ -1,7 +1,5 @@
 """WAIT and WAITAOF with replicas: acknowledgements are requested at once and counted correctly."""
 
-from __future__ import annotations
-
 from tests.replication.helpers import trio
 from tests.support.group import Group
 

@@ -1,7 +1,5 @@
 """The replication backlog, compared with a model: one string that holds the whole stream."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

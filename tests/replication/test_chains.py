@@ -1,7 +1,5 @@
 """Chained replication: sub-replicas receive the same bytes, wherever a link is interrupted."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

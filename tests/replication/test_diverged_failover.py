@@ -1,7 +1,5 @@
 """Failovers with a replica that has stopped at a failed command."""
 
-from __future__ import annotations
-
 from pyredis.testing import Cluster, SentinelGroup
 from pyredis.testing.groups.group import GroupNode
 

@@ -1,7 +1,5 @@
 """The primary's record of a replica: address, name in the log, phase and lag."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Address

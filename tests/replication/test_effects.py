@@ -1,7 +1,5 @@
 """A write on the primary has the same effect on every replica."""
 
-from __future__ import annotations
-
 from tests.replication.helpers import (
     chain,
     fill,

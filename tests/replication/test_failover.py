@@ -1,7 +1,5 @@
 """FAILOVER loses no writes, and any failure leaves exactly one primary."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.replication.helpers import READONLY, fill, syncs, trio

@@ -1,7 +1,5 @@
 """Full syncs: diskless or disk-based, shared, canceled, and with failing child processes."""
 
-from __future__ import annotations
-
 import errno
 import random
 

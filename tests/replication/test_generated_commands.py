@@ -1,7 +1,5 @@
 """Generated commands leave the same data on a primary, on its replica and in its RDB file."""
 
-from __future__ import annotations
-
 from random import Random
 
 import pytest

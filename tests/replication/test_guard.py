@@ -1,7 +1,5 @@
 """The startup guard: a primary that has lost data in a restart takes it back from a replica."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

@@ -1,7 +1,5 @@
 """A primary that takes its data back keeps a snapshot that somebody has put in its folder."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.replication.guarded import crash, discarded, fill, group_of, recover

@@ -1,7 +1,5 @@
 """A primary that restarts among real processes, with the default settings."""
 
-from __future__ import annotations
-
 import random
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The record of the startup guard, and the warnings without the guard."""
 
-from __future__ import annotations
-
 import errno
 import random
 

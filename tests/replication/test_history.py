@@ -1,7 +1,5 @@
 """Replication IDs and offsets: when a partial resync is allowed."""
 
-from __future__ import annotations
-
 import random
 
 from hypothesis import given

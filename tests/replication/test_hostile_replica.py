@@ -1,7 +1,5 @@
 """A client that may use PSYNC and REPLCONF cannot mislead a primary."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.protocol.resp import encode_command

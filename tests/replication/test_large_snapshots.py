@@ -1,7 +1,5 @@
 """Snapshots that exceed a socket's buffer, or what a replica leaves unsynced."""
 
-from __future__ import annotations
-
 import contextlib
 import random
 import socket

@@ -1,7 +1,5 @@
 """Keys with a TTL that clients have created on a writable replica."""
 
-from __future__ import annotations
-
 from tests.support.group import Group, Member
 
 

@@ -1,7 +1,5 @@
 """Another operation in each phase of a full sync: all copies and their AOFs must end up equal."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Unusual peers of a primary: legacy replicas, tools, and sessions that send invalid requests."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.replication.downstream.acks import GETACK

@@ -1,7 +1,5 @@
 """The primary's side of replication: backlog, stream, acknowledgements and failing replicas."""
 
-from __future__ import annotations
-
 from collections import deque
 
 import pytest

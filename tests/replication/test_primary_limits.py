@@ -3,8 +3,6 @@
 The test plays the replicas. Redis compares most of these times in whole seconds.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.node.shutdown import ShutdownOptions

@@ -3,8 +3,6 @@
 For a longer run: python -m tests.soak real-scenarios --mixed --kind replication
 """
 
-from __future__ import annotations
-
 import itertools
 import random
 import re

@@ -1,7 +1,5 @@
 """Promotions and restarts: which nodes can resync partially, and which need a full sync."""
 
-from __future__ import annotations
-
 import random
 
 from tests.replication.helpers import (

@@ -1,7 +1,5 @@
 """Reads on a replica take the hot path, which must still reject writes."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.replication.helpers import READONLY

@@ -1,7 +1,5 @@
 """What a replica must forget, and what it must keep, for its next link, full sync or role."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """The replica's link state machine against scripted primaries: handshakes, link loss, timeouts."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

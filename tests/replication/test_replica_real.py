@@ -1,7 +1,5 @@
 """The replica's link state machine against a real redis-server, over plain sockets."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Callable, Iterator

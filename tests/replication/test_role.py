@@ -1,7 +1,5 @@
 """A node's replication role: its effect on clients, and its settings."""
 
-from __future__ import annotations
-
 import itertools
 from unittest.mock import Mock
 

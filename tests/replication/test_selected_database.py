@@ -4,8 +4,6 @@ Each test writes to database 3 before and after the change, so that the writes t
 primary no reason to repeat the SELECT.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.replication.helpers import KINDS, syncs

@@ -1,7 +1,5 @@
 """Several replicas that ask for a snapshot at about the same time. The test plays the replicas."""
 
-from __future__ import annotations
-
 import errno
 
 import pytest

@@ -1,7 +1,5 @@
 """Receiving a snapshot in each load mode: a replica has the old data or the new, never a mix."""
 
-from __future__ import annotations
-
 import errno
 import random
 

@@ -1,7 +1,5 @@
 """Replication commands on a standalone node, compared with redis-server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import DifferentialClient

@@ -1,7 +1,5 @@
 """How a replica handles a replication stream that it cannot apply or persist."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A replica runs a long read of its primary's stream in time slices."""
 
-from __future__ import annotations
-
 from itertools import count
 from random import Random
 

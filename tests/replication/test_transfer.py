@@ -1,7 +1,5 @@
 """The framing of a full sync: length prefix and EOF mark, fragmented and invalid input."""
 
-from __future__ import annotations
-
 import itertools
 
 import pytest

@@ -1,7 +1,5 @@
 """After writes that were not replicated, no partial resync may hide the difference in data."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """WAIT and WAITAOF on a node without replicas."""
 
-from __future__ import annotations
-
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import DifferentialClient, EngineClient
 from tests.support.group import Group

@@ -1,7 +1,5 @@
 """Helpers for the scripting tests: sample scripts, busy scripts and what scripts propagate."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.engine.engine import Engine

@@ -3,8 +3,6 @@
 Scripts that could crash or hang the process run in a child process.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The conversion of Lua's values to the arguments of a command."""
 
-from __future__ import annotations
-
 from itertools import product
 from math import inf, nan
 

@@ -1,7 +1,5 @@
 """FUNCTION and FCALL."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.scripting.helpers import KILLED, commands, slow_pair, watched

@@ -1,7 +1,5 @@
 """Ctrl-C while a script runs in the caller's process: it is raised, and the engine stays usable."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.system import ManualClock

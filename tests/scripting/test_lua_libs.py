@@ -1,7 +1,5 @@
 """The Lua libraries (cjson, cmsgpack, struct, bit, math), compared with redis-server."""
 
-from __future__ import annotations
-
 import json
 import math
 import struct

@@ -1,7 +1,5 @@
 """The Lua sandbox, tested with one escape attempt at a time."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st

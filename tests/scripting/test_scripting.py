@@ -1,7 +1,5 @@
 """EVAL and SCRIPT: results, errors, effects, and scripts that do not terminate."""
 
-from __future__ import annotations
-
 import sys
 import weakref
 from hashlib import sha1

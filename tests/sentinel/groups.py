@@ -6,8 +6,6 @@ with MixedGroup([OURS, REDIS, OURS], sentinels=[OURS, OURS, REDIS]) as group:
     assert group.wait_for_failover(old)("SET", "a", 1) == b"OK"
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 from collections.abc import Callable, Iterable, Iterator, Sequence

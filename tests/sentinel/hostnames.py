@@ -1,7 +1,5 @@
 """Stub worlds whose Sentinels know the primary by different names."""
 
-from __future__ import annotations
-
 from tests.sentinel.world import StubNode, World
 
 IP = "10.0.0.1"

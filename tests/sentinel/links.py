@@ -1,7 +1,5 @@
 """One of a Sentinel's links to a server, without a network."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.base.interfaces.machine import Address, Send

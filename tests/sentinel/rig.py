@@ -3,8 +3,6 @@
 A test changes one fact, calls one rule, and looks at what the rule has sent, published or saved.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A template for short simulated Sentinel scenarios, for tests that differ in only a few steps."""
 
-from __future__ import annotations
-
 from pyredis.lab.sentinel.kind import SENTINELS
 from pyredis.lab.simulator import Runner
 from tests.support.scenarios import parse_demanding

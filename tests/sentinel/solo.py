@@ -12,8 +12,6 @@ that must be *exceeded* shows as that limit plus one tick.
     assert solo.time_until("+sdown") == TICK_MS + DOWN_AFTER_MS
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import pairwise
 from random import Random

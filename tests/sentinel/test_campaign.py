@@ -1,7 +1,5 @@
 """Regression tests for Sentinel bugs that random simulations have found, as minimal scenarios."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario

@@ -4,8 +4,6 @@ Throughout the run, ``world.py`` checks the invariants: one leader per epoch, on
 epoch even across restarts, one primary per config epoch, and no decrease of a config epoch.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from random import Random
 

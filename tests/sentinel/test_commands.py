@@ -1,7 +1,5 @@
 """Sentinel's commands: the same requests to redis-sentinel and to ours, and equal replies."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

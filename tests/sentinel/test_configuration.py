@@ -1,7 +1,5 @@
 """sentinel.conf: the same errors, the same lines, and each program reads the file of the other."""
 
-from __future__ import annotations
-
 import random
 import shutil
 import subprocess

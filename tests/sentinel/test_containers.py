@@ -3,8 +3,6 @@
 As under Docker, a container gets the lowest free address, and has a name only while it runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from itertools import count, permutations
 from random import Random

@@ -1,7 +1,5 @@
 """A vote that was sent survives a crash of the voter at every step of writing sentinel.conf."""
 
-from __future__ import annotations
-
 import itertools
 import signal
 import subprocess

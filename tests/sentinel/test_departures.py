@@ -4,8 +4,6 @@ Each test runs one situation twice: with our rule, and with Redis' behavior in i
 differences have their tests beside the rules that they change.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import Any

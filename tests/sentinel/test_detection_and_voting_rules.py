@@ -1,7 +1,5 @@
 """Each condition of SDOWN, ODOWN, the election and the hello protocol, tested alone."""
 
-from __future__ import annotations
-
 from typing import Any, NamedTuple
 
 import pytest

@@ -1,7 +1,5 @@
 """The events that report a Sentinel's decisions, with their values and reason codes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Whole failovers: several Sentinels with stub servers, in virtual time."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.protocol.resp import Error

@@ -1,7 +1,5 @@
 """Each condition of replica selection, the failover states and the corrections, tested alone."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

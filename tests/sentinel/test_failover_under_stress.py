@@ -1,7 +1,5 @@
 """Failovers under stress: many groups at once, slow links, hostile epochs, TILT and full disks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

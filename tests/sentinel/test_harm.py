@@ -1,7 +1,5 @@
 """The search for harm finds an extension that loses keys, and accepts one that is only faster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import chain, cycle
 

@@ -1,7 +1,5 @@
 """Messages and replies that no correct server sends, and Sentinels that share or lose state."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.quorum import EPOCH_CEILING, EPOCH_JUMP_MAX

@@ -1,7 +1,5 @@
 """One server under several addresses, slow and failing resolvers, and Sentinel IDs."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.sentinel.model.actions import Outbox

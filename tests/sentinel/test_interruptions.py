@@ -1,7 +1,5 @@
 """Something else happens during a failover: a crash, another election, a reset or a full disk."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.solo import FAILOVER_TIMEOUT_MS, TICK_MS, Server, Solo

@@ -1,7 +1,5 @@
 """A Sentinel that was kept waiting serves the input that has arrived before its overdue tick."""
 
-from __future__ import annotations
-
 from pyredis.base.interfaces.machine import Received
 from pyredis.protocol.resp import encode_command
 from tests.sentinel.solo import ASK, DOWN_AFTER_MS, TICK_MS, Solo

@@ -1,7 +1,5 @@
 """One connection of a Sentinel: connecting, requests, timeouts and disconnection."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Address, Close, Connect, Send

@@ -1,7 +1,5 @@
 """The liveness checks detect a group that fails to recover, unless recovery is impossible."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.outcome import Outcome

@@ -1,7 +1,5 @@
 """The exact words that a Sentinel sends to servers, peers, subscribers and scripts."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.solo import (

@@ -1,7 +1,5 @@
 """Each condition of monitoring, identity, stalls and reconfiguration, tested alone."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

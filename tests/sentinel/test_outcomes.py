@@ -1,7 +1,5 @@
 """The outcomes of failovers of real processes: on Redis, with its rules, and by default."""
 
-from __future__ import annotations
-
 import sys
 from contextlib import suppress
 

@@ -1,7 +1,5 @@
 """The parsers for INFO replies and hello messages, with valid and invalid input."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

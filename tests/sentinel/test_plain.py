@@ -1,7 +1,5 @@
 """With ``ha-extensions none`` a group has the timing of Redis, and the added commands work."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 
 import pytest

@@ -1,7 +1,5 @@
 """A Sentinel as a process: how it starts and ends, its file, its scripts."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """Addresses that move, or pass from one server to another, as they do among containers."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

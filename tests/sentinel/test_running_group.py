@@ -1,7 +1,5 @@
 """The rules in a running group: detection, selection, elections, reconfiguration and WHY."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Log, Tick

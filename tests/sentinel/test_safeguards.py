@@ -1,7 +1,5 @@
 """Every safeguard is needed: without it a check fails, and with it the same run succeeds."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

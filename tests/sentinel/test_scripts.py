@@ -1,7 +1,5 @@
 """Notification scripts: order, retries, limits."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.sentinel.model.actions import KillScript, Outbox, RunScript, ScriptEnded, ScriptStarted

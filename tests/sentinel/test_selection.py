@@ -4,8 +4,6 @@ A Sentinel tries to connect only once a second. Where it must find a server agai
 test therefore sets ``down-after`` to more than that.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.scenes import play

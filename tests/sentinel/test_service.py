@@ -1,7 +1,5 @@
 """The Sentinel inside a server: writes of its file, lookups, shared commands, stalls."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

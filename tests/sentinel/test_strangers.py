@@ -1,7 +1,5 @@
 """Another host that has not logged in can look up and vote, but changes nothing in a Sentinel."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.interfaces.machine import Address

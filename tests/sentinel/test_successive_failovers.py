@@ -1,7 +1,5 @@
 """What a failover, an aborted attempt or a reset must clear for the next one, and what it keeps."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.rig import HELLO_PERIOD_MS, INFO_PERIOD_MS, REPLY_VALID_MS

@@ -1,7 +1,5 @@
 """A failed coordinated failover is explained, is not left half done, and delays no later one."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.scenes import play

@@ -4,8 +4,6 @@ Several of Redis' periods have the same length. Where SENTINEL DEBUG can change 
 checked once, and its effect with a length that no other period has.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.solo import (

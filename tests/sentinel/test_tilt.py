@@ -1,7 +1,5 @@
 """TILT mode: when it begins and ends, what it suspends, and what goes on."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.solo import ASK, DOWN_AFTER_MS, TICK_MS, Server, Solo

@@ -1,7 +1,5 @@
 """Two groups of one Sentinel share the current epoch and the links to peers, and nothing else."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.sentinel.solo import ASK, DOWN_AFTER_MS, TICK_MS, Solo

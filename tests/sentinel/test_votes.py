@@ -1,7 +1,5 @@
 """The voting rule, and vote counting."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.base.quorum import majority

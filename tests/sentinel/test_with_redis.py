@@ -1,7 +1,5 @@
 """Where pyredis' Sentinel differs from Redis', tested with real processes of both."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -10,8 +10,6 @@ write of a configuration file.
     assert world.run(3000, until=world.has_converged)
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Each module of this package is one check, and ``NAME --help`` shows its options.
 imports most of them and runs a small sample.
 """
 
-from __future__ import annotations
-
 import ast
 import runpy
 import sys

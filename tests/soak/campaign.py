@@ -11,8 +11,6 @@ To shrink the scenario of a seed that fails, with the same --defaults and --with
     pyredis lab hunt drawn.txt --seeds 7..7
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

@@ -7,8 +7,6 @@ scenario, records a whole story again, and compares the two stories:
 * Without a named step, the outage or the loss is less than half as large, or the decision is gone.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import Counter

@@ -9,8 +9,6 @@ one is killed. The same is done to a Redis cluster. The errors that the applicat
 for each phase; if there were none, all counters must be correct.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -7,8 +7,6 @@ Expectations, predictions and tasks are checked with every seed, and captions wi
 The exit status is 1 if a claim does not hold. ``compat.scenarios.claims`` checks them on Redis.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 

@@ -7,8 +7,6 @@ requests an AOF rewrite. At a random moment the server is killed and restarted. 
 hold consecutive numbers from 0, including all acknowledged ones, under every fsync policy.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import random

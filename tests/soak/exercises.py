@@ -4,8 +4,6 @@ A solution must pass with any secret, or a lecturer's seeds would fail a correct
 are the CPU seconds of one whole grade, with shrinking, stories and the page.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

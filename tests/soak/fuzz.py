@@ -6,8 +6,6 @@ Each input comes from a new client, in one or several chunks. The engine must no
 with valid RESP, and must retain nothing of a disconnected client.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import time

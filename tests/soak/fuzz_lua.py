@@ -7,8 +7,6 @@ fuzzer reports a crash of the process, a script that cannot be killed for second
 error, or a failure of the next client's script, each with the seed that reproduces it.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import subprocess

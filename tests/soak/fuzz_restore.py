@@ -6,8 +6,6 @@ The cost of decoding is measured in executed lines of Python per byte of payload
 on any machine. The long run also measures time and memory.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import time

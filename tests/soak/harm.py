@@ -18,8 +18,6 @@ another time, the two runs would meet different faults. The ordinary campaign ha
 The exit status is 1 if any harm is unexplained, or a check of the simulator fails.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections import Counter

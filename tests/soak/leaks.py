@@ -7,8 +7,6 @@ wait for the garbage collector, and those that exist at a fork are never freed. 
 1 if the resident memory grows by more than 2 MB during the second half of the requests.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

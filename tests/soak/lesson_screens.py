@@ -5,8 +5,6 @@ another or is cut off. The first screen must have its picture and few words. Eac
 answered wrongly, so that the feedback is shown too. This needs Chromium and the extra ``browser``.
 """
 
-from __future__ import annotations
-
 import argparse
 import io
 import sys

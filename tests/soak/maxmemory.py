@@ -7,8 +7,6 @@ For each type, a real server gets four rounds of new keys, and each round is sev
 data as the limit allows. The check fails if the process keeps growing after the second round.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import sys

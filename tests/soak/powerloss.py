@@ -17,8 +17,6 @@ After each start:
    last start or the last ``appendonly no``. A killed process loses no command that got a reply.
 """
 
-from __future__ import annotations
-
 import argparse
 import random
 import sys

@@ -16,8 +16,6 @@ Arguments after ``--`` are passed to ``pyredis lab run --real``. A scenario pass
 Without ``--patience``, an expectation may be 2 seconds late. No run is repeated.
 """
 
-from __future__ import annotations
-
 import argparse
 import re
 import subprocess

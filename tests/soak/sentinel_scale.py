@@ -16,8 +16,6 @@ redis-sentinel for comparison. The exit status is 1 if a limit is missed. The la
 something on an idle machine only; the CPU times also on a busy one.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import os

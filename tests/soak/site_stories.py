@@ -4,8 +4,6 @@ It needs npm, Chromium and the extra ``browser``. The scenario of a safeguard ru
 Scenarios with Lua scripts are only listed, since the site has no Lua and refuses them.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

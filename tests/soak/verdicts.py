@@ -13,8 +13,6 @@ or if it does not say yes to a group without a mistake. ``why`` is wrong if all 
 no failover is possible and one follows, or if it still sees no problem when none has followed.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

@@ -1,7 +1,5 @@
 """Finds statements that save lines at the reader's expense, and for which ruff has no rule."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 

@@ -4,8 +4,6 @@ Arguments are in the section ``Args`` of a docstring, and errors in ``Raises``. 
 begins with "See" and the name of another method shares the sections of that method.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import inspect

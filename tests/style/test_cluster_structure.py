@@ -1,7 +1,5 @@
 """Each attribute that cluster safety depends on is assigned in only one module."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

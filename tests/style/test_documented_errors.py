@@ -6,8 +6,6 @@ docstring of its own. Command handlers are exempt: their errors are replies, and
 are the text of COMMAND DOCS.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import re

@@ -3,8 +3,6 @@
 Also, the README names only code that exists.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import re

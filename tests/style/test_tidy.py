@@ -1,7 +1,5 @@
 """Architecture rules: which modules may use clocks, random numbers and sockets, and size limits."""
 
-from __future__ import annotations
-
 import ast
 import re
 import tomllib

@@ -7,8 +7,6 @@ client.clock.advance(1500)
 both("SET", "a", 1)                  # runs on both servers, asserts equality, returns reply
 """
 
-from __future__ import annotations
-
 import random
 import shutil
 import subprocess

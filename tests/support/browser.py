@@ -1,7 +1,5 @@
 """Headless Chromium for the tests and checks of the lab's pages."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import threading

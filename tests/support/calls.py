@@ -5,8 +5,6 @@
 runs a server with these arguments, and writes a line to OUTPUT for each call.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager

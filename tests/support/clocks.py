@@ -1,7 +1,5 @@
 """A clock for code that limits its own running time."""
 
-from __future__ import annotations
-
 from pyredis.base.interfaces.system import ManualClock
 
 

@@ -1,7 +1,5 @@
 """A copy of the source, in which tests make the changes that documents show as diffs."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

@@ -1,7 +1,5 @@
 """One cluster node in this process, with a real engine and no network."""
 
-from __future__ import annotations
-
 import errno
 from random import Random
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Additions to the in-memory disk and children of ``pyredis.server.inmemory``, for tests."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from io import BytesIO

@@ -6,8 +6,6 @@ it. Types are not inferred, so a call on another object than ``self`` is followe
 of the package defines that method. The result can therefore lack exceptions.
 """
 
-from __future__ import annotations
-
 import ast
 import builtins
 import inspect

@@ -12,8 +12,6 @@ Unlike the groups of ``pyredis.testing``, which offer faults between whole nodes
 each server its own clock and seed, and stops a connection or a child process at a chosen byte.
 """
 
-from __future__ import annotations
-
 import random
 from collections import deque
 from collections.abc import Callable

@@ -8,8 +8,6 @@ An input can also be a small request repeated up to 64 KB. Each key holds a few 
 since the sender could add them. A *large* input is one request of up to 1 MB.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from hashlib import sha1

@@ -4,8 +4,6 @@ Random bytes never get past their parsers. So a query or an expression is a vali
 valid construct around it, repeated up to some size. Some requests are then damaged.
 """
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterator, Sequence

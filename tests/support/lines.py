@@ -1,7 +1,5 @@
 """Drives an in-process client with commands that are written as in redis-cli."""
 
-from __future__ import annotations
-
 import shlex
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Records the keyspace events and the propagated commands of a server."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.data.keyspace.unit import Argv

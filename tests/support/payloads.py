@@ -1,7 +1,5 @@
 """Handmade values in the RDB format, both valid and inconsistent."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from importlib.util import find_spec
 

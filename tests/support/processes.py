@@ -1,7 +1,5 @@
 """Helpers for persistence tests with real processes: starting, filling and querying servers."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

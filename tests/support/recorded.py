@@ -12,8 +12,6 @@ folders themselves are never lost; Redis assumes the same of its AOF folder.
 A server's clocks stand still until the test moves them. ``recorder.py`` does the recording.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

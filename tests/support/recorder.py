@@ -8,8 +8,6 @@ Each record has all files as the kernel has them at that moment. So it does not 
 written, and bytes that are still in a buffer of the process are missing, as they would be on disk.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import gc

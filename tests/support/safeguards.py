@@ -1,7 +1,5 @@
 """Assertions shared by the safeguard tests of Sentinel and cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyredis.lab.run.kinds import DeploymentKind

@@ -1,7 +1,5 @@
 """Commands that create a value of every type, encoding and size, for persistence tests."""
 
-from __future__ import annotations
-
 from typing import Any
 
 Command = tuple[Any, ...]

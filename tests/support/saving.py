@@ -1,7 +1,5 @@
 """Servers with save points on a simulated disk, for tests of saving and loading RDB files."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.protocol.client.info import parse_info

@@ -1,7 +1,5 @@
 """Scenarios for tests of the servers, which demand more of them than the lab does by default."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """One Sentinel in this process, with a real engine and no network."""
 
-from __future__ import annotations
-
 import random
 
 from pyredis.base.interfaces.system import ManualClock

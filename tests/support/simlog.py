@@ -1,7 +1,5 @@
 """Helpers for AOF tests on a simulated disk: inspecting files, rewriting and restarting."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -1,7 +1,5 @@
 """An in-process server with a simulated disk, which can be killed and restarted."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ Work inside one call of a C function, such as a slice or a regular expression, c
 A test of such work uses an input so large that a quadratic algorithm exceeds pytest's timeout.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ All events are in one heap, so a seed reproduces its run. The worlds add their o
 and decide how connections begin and end.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from collections.abc import Callable, Iterable

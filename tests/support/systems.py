@@ -1,7 +1,5 @@
 """Helpers that skip a test on a system that lacks what it uses."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import sys

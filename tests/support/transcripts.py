@@ -9,8 +9,6 @@
 - The ports 70xx and 9121 are replaced by free ones.
 """
 
-from __future__ import annotations
-
 import difflib
 import os
 import re

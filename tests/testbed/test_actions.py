@@ -1,7 +1,5 @@
 """On real processes, each verb of the scenario language has its effect, or is refused."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

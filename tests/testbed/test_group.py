@@ -1,7 +1,5 @@
 """The group of real processes that scenarios and ``pyredis up`` share."""
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import sys

@@ -1,7 +1,5 @@
 """Partitions inside real processes, and the story that is built from their reports."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

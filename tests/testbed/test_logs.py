@@ -1,7 +1,5 @@
 """The reports that follow from lines that Redis 8.8 has logged."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A scenario is data: on real processes it cannot act outside its run without ``--trust``."""
 
-from __future__ import annotations
-
 import socket
 from pathlib import Path
 from unittest import mock

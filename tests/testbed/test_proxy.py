@@ -1,7 +1,5 @@
 """A proxy treats a connection that begins during a partition as a real network does."""
 
-from __future__ import annotations
-
 import asyncio
 import select
 import socket

@@ -1,7 +1,5 @@
 """Scenarios on real processes. They are short, because they run in real time."""
 
-from __future__ import annotations
-
 import os
 import select
 import signal

@@ -1,7 +1,5 @@
 """Fixtures for the tests of ``pyredis.testing``."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

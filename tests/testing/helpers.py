@@ -1,7 +1,5 @@
 """Waits and assertions that the tests of ``pyredis.testing`` share."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 from uuid import uuid4

@@ -1,7 +1,5 @@
 """The imports that the programs in the tests of the fault search share."""
 
-from __future__ import annotations
-
 import textwrap
 
 HEADER = """

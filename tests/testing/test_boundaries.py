@@ -1,7 +1,5 @@
 """Faults, timers and records of a ``Server``, to the millisecond and to the byte."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

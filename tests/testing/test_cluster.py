@@ -1,7 +1,5 @@
 """``Cluster``: failovers and resharding in simulated time, as redis-py's client sees them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """``RedisContainer``: the interface of testcontainers, on a server process."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys

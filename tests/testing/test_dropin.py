@@ -1,7 +1,5 @@
 """The fakeredis-compatible names: construction, sharing, and everything a client can do."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import os

@@ -1,7 +1,5 @@
 """The fault search, run by a second pytest."""
 
-from __future__ import annotations
-
 import contextlib
 import queue
 import re

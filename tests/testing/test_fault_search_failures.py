@@ -1,7 +1,5 @@
 """Programs that the fault search fails, each under a part of the message that it must give."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.testing.conftest import RunPytest

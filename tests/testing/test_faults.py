@@ -1,7 +1,5 @@
 """Faults hit their targets, and fail a test that they miss; the server hides no bug."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import queue

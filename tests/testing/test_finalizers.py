@@ -1,7 +1,5 @@
 """A finalizer may send commands, wherever and whenever the garbage collector runs it."""
 
-from __future__ import annotations
-
 import gc
 import queue
 import subprocess

@@ -1,7 +1,5 @@
 """What ``SentinelGroup`` and ``Cluster`` share: cleanup, and clear error messages for misuse."""
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import socket

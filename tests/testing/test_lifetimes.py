@@ -1,7 +1,5 @@
 """A ``FakeServer`` lives as long as anything can use it, and no longer."""
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """The manual's examples of tests pass as they are printed, each framework in its own pytest."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

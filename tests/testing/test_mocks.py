@@ -1,7 +1,5 @@
 """No mock reaches a server inside the process. ``compat.bugs.mocks`` has the whole matrix."""
 
-from __future__ import annotations
-
 import os
 from concurrent.futures import ThreadPoolExecutor
 from unittest import mock

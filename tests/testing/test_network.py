@@ -1,7 +1,5 @@
 """The network inside a group, and the operations of a group at their limits."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import timedelta
 

@@ -1,7 +1,5 @@
 """How options of Python become directives, releases and addresses."""
 
-from __future__ import annotations
-
 import asyncio
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A group skips time only when the test says so, and stalls do not affect its nodes."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import subprocess

@@ -1,7 +1,5 @@
 """The pytest plugin, run by a second pytest, and the server of ``--pyredis-url``."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from importlib.metadata import entry_points

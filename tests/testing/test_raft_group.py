@@ -1,7 +1,5 @@
 """``RaftGroup``: failovers in simulated time, and replies that wait for a majority."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 from collections.abc import Iterator

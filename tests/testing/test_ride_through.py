@@ -1,7 +1,5 @@
 """A program's own clients meet a failover of a group, and get through it."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 from typing import Any

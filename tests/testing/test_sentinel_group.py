@@ -1,7 +1,5 @@
 """``SentinelGroup``: failovers in simulated time, and what they do to a program's data."""
 
-from __future__ import annotations
-
 import asyncio
 import time
 from collections.abc import Iterator

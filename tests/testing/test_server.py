@@ -1,7 +1,5 @@
 """``Server``: its options, its lifecycle and its faults, with and without a socket."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import socket

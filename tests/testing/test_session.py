@@ -1,7 +1,5 @@
 """The server of a session: a child process that undoes the changes of the tests that ask."""
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import random

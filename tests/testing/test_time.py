@@ -1,7 +1,5 @@
 """Time in ``pyredis.testing``: ``server.time``, and libraries that patch the clock."""
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 import sys
@@ -173,9 +171,3 @@ def test_advance_ends_blocking_commands_and_idle_connections() -> None:
 def test_an_invalid_duration_is_refused(units: dict[str, float]) -> None:
     with Server() as server, pytest.raises(UsageError, match="duration"):
         server.time.advance(**units)
-
-
-def test_a_time_machine_that_would_move_the_monotonic_clock_is_refused(pyredis_server, monkeypatch):
-    monkeypatch.delattr("time_machine.traveller_stack")  # as before version 3
-    with pytest.raises(ImportError, match="needs time-machine 3"):
-        pyredis_server.time.advance(seconds=1)

@@ -1,7 +1,5 @@
 """The log in the report of a failed test: times, names, faults, and no repetitions."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

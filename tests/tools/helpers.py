@@ -1,7 +1,5 @@
 """Helpers for the tests of the tools: empty cluster nodes, and the state of a healthy server."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path

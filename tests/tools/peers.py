@@ -1,7 +1,5 @@
 """Servers that give scripted replies, in place of the sockets of the blocking client."""
 
-from __future__ import annotations
-
 import errno
 import shlex
 from collections.abc import Callable

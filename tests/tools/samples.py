@@ -1,7 +1,5 @@
 """Small RDB and AOF files, made by hand, for the tests of the tools that read them."""
 
-from __future__ import annotations
-
 from pyredis.data.codec.crc import crc64
 from pyredis.protocol.resp import encode_command
 

@@ -15,8 +15,6 @@ Time starts at ``START_S``, and passes only when a tool sleeps. After an intende
 ``make rewrite`` records the new results.
 """
 
-from __future__ import annotations
-
 import importlib
 import io
 import os

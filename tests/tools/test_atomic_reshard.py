@@ -3,8 +3,6 @@
 The transcript ``atomic_reshard.txt`` has the cases that need scripted servers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 import pytest

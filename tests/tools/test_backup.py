@@ -1,7 +1,5 @@
 """``pyredis backup`` on real servers, and the manual's ways to restore. See also the transcript."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """check-aof: the same verdict as redis-check-aof on the same files, and the same repairs."""
 
-from __future__ import annotations
-
 import io
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """``pyredis rdb`` has the verdict of redis-check-rdb. Also the helpers of all tools."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 from pathlib import Path

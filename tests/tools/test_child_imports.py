@@ -1,7 +1,5 @@
 """No child process imports a module from the current folder, or from a folder with data."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """``pyredis cluster create`` and ``reshard``: the plans, and both commands on real nodes."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """Interrupted slot migrations: each stage is diagnosed, and either tool can repair it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast

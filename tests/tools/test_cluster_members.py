@@ -1,7 +1,5 @@
 """Changing the members of a real cluster, and backing it up, with TLS and an ACL user."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The tools that operate whole deployments; see ``shell.py`` and ``transcripts/``."""
 
-from __future__ import annotations
-
 import os
 import re
 import socket

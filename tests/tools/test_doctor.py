@@ -1,7 +1,5 @@
 """``pyredis doctor`` finds each pitfall, and its verdict is what a crash of the primary shows."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

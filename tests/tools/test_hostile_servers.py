@@ -1,7 +1,5 @@
 """Whatever a server replies, a tool prints neither a traceback nor control characters."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """``pyredis rdb`` lists the keys of a file, as text or as JSON."""
 
-from __future__ import annotations
-
 import base64
 import json
 from collections import Counter

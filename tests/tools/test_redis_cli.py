@@ -1,7 +1,5 @@
 """``pyredis cli``: the same output as redis-cli, a prompt, streams, lost connections."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

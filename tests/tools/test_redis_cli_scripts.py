@@ -1,7 +1,5 @@
 """The options that scripts pass to redis-cli. Redis' own program gives the expected results."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import itertools

@@ -1,7 +1,5 @@
 """Redis' own tools against pyredis: redis-benchmark's default tests and redis-cli's modes."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 

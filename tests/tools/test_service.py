@@ -1,7 +1,5 @@
 """``pyredis service``: the choice of a role, and the generated files. compat/deploy runs it."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """The whole output and the exit status of each tool; see ``shell.py`` and ``transcripts/``."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import tempfile

@@ -1,7 +1,5 @@
 """``pyredis up`` without processes: the layout of a group, and its display."""
 
-from __future__ import annotations
-
 import io
 import re
 import sys

@@ -1,7 +1,5 @@
 """In ``pyredis up``, each verb of the scenario language has its effect, or is refused."""
 
-from __future__ import annotations
-
 import json
 import re
 from urllib.request import Request, urlopen

@@ -1,7 +1,5 @@
 """How a command of ``pyredis up`` selects one of several running groups."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pyredis up -- COMMAND``: the command's environment, its signals, and what remains after it."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

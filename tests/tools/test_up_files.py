@@ -1,7 +1,5 @@
 """The user's files in ``pyredis up``: included ones, and the directory of ``--keep``."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

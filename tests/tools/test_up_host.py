@@ -1,7 +1,5 @@
 """``pyredis up --host``, ``--bind`` and ``--name`` on one machine; see also test_up_network.py."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The addresses of ``pyredis up``, as clients see them. Each machine is a network namespace."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -1,7 +1,5 @@
 """``pyredis up`` with real processes: groups start, can be operated, and leave nothing behind."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """``pyredis up --production`` with real processes, and with the code that it prints."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The work of the threads of ``pyredis up``, one step at a time: writes, polls and events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path

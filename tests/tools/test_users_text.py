@@ -1,7 +1,5 @@
 """Passwords and names reach the server as the user gave them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.model import ScenarioError

@@ -1,7 +1,5 @@
 """``pyredis why`` asks all members of a running group, of either kind."""
 
-from __future__ import annotations
-
 import threading
 from contextlib import closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The first line of ``pyredis why``, for the answers that simulated servers really give."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

@@ -1,7 +1,5 @@
 """Runs ``pyredis up`` as a process, and finds what it has started."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -13,8 +13,6 @@ The events are a crash and a manual failover, with Sentinel and in a cluster. Th
 errors are compared too. Known races differ only if their results are opposite.
 """
 
-from __future__ import annotations
-
 import argparse
 import asyncio
 import contextlib

@@ -1,7 +1,5 @@
 """One run: a new group of Redis or of ``pyredis.testing``, whose primary changes under programs."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple

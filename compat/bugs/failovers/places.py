@@ -1,7 +1,5 @@
 """Runs programs beside a test: in threads, in tasks of the test's event loop, or in a process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import pickle

@@ -6,8 +6,6 @@ A program has no retries, redis-py's default ones, four attempts with exponentia
 retries for a minute.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import importlib

@@ -4,8 +4,6 @@ A script gets a ``Site``, and raises AssertionError if it fails. Each needs a pr
 since gevent, Django and Celery keep global state.
 """
 
-from __future__ import annotations
-
 import contextlib
 import subprocess
 import sys

@@ -17,8 +17,6 @@ The fault lost-write is a Sentinel failover only in pyredis; on Redis, a single 
 without the write. This needs pytest 9.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import sys

@@ -3,8 +3,6 @@
 Each operation is written once, as a coroutine. With a blocking client it never suspends.
 """
 
-from __future__ import annotations
-
 import inspect
 import uuid
 from collections.abc import Callable, Coroutine

@@ -7,8 +7,6 @@
 - The assertions are in the test, a subtest, a teardown or a plugin.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import random

@@ -1,7 +1,5 @@
 """The generated programs as a test of pytest, and the verdicts that the fault search gives them."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """What single faults do to a program on Redis. Nothing here uses pytest or ``pyredis.testing``."""
 
-from __future__ import annotations
-
 import contextlib
 import inspect
 from collections import Counter

@@ -33,8 +33,6 @@ Inbound connections to the client port are not links but sessions: they carry co
 component's own port, such as the cluster bus, are links, and begin with ``Accepted``.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 A real server is given the operating system's implementations; tests and the simulator pass fakes.
 """
 
-from __future__ import annotations
-
 import random
 import time
 from collections.abc import Callable

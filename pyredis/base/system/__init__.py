@@ -24,8 +24,6 @@ unless its docstring names a condition. This package imports nothing else of pyr
 docs/platforms.md describes the differences that a user can see.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

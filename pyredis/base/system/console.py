@@ -3,8 +3,6 @@
 Every program imports this module first, so it imports almost nothing.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -5,8 +5,6 @@ its target atomically, and synced data survives a power failure. Windows provide
 on request, and macOS the third.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import sys

@@ -9,8 +9,6 @@ A handler in Python cannot tell these two kinds apart. So an idle shell in the s
 a *witness*: if a signal ends it, that signal was sent to the group.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

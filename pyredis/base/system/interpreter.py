@@ -4,8 +4,6 @@ With ``-m`` or ``-c``, Python searches the current folder for modules before its
 named queue.py would then run in our child, even if another user has put it into a shared folder.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -7,8 +7,6 @@ it the system calls that computing and importing need, and Landlock limits the f
 read to the standard library. See seccomp(2) and landlock(7).
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import signal

@@ -1,7 +1,5 @@
 """Tuning and introspection that only Linux offers. On other systems these functions do nothing."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import os

@@ -3,8 +3,6 @@
 No call waits for longer than its timeout, even if the child neither reads nor writes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

@@ -4,8 +4,6 @@ On Unix the path is a Unix socket. On Windows it is a file with a TCP port of 12
 secret, which a client sends first. Either way, only those who may read the directory can connect.
 """
 
-from __future__ import annotations
-
 import os
 import socket
 import socketserver

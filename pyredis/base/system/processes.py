@@ -1,7 +1,5 @@
 """Starting, suspending and stopping other processes; detaching and restarting this one."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

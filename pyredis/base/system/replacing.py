@@ -4,8 +4,6 @@ The new file gets the owner and the permissions of the old one. A server's data 
 steps through the interface ``Disk`` (``persistence/store.py``), which the simulator has too.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

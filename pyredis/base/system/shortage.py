@@ -1,7 +1,5 @@
 """Errors that are no bugs: the system has refused memory, a thread, a descriptor or disk space."""
 
-from __future__ import annotations
-
 import os
 
 

@@ -4,8 +4,6 @@ Windows has no signals between processes. There, Ctrl-C raises SIGINT as usual, 
 raises SIGTERM for Ctrl-Break, for a console that is closed, and for ``processes.terminate``.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -1,7 +1,5 @@
 """Socket options, Unix sockets and selectors, and the best event loop of each system."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -4,8 +4,6 @@ Every format that a user writes is read through this module. A file that is too 
 another encoding, raises OSError like any other that cannot be read, with the cause in ``strerror``.
 """
 
-from __future__ import annotations
-
 import errno
 import glob
 import io

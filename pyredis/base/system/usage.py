@@ -1,7 +1,5 @@
 """The resources of this process and its host: memory, CPU time and file descriptors."""
 
-from __future__ import annotations
-
 import contextlib
 import ctypes
 import functools

@@ -3,8 +3,6 @@
 A call that fails raises OSError, with the same subclass as a Unix call would.
 """
 
-from __future__ import annotations
-
 import sys
 
 assert sys.platform == "win32"  # type checkers skip the rest on other systems

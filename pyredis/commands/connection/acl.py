@@ -5,8 +5,6 @@ to connected clients. Arguments that could reveal user names or passwords are re
 log.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

@@ -5,8 +5,6 @@ Valkey, both commands take all of them here, and also NAME, LIB-NAME, LIB-VER, I
 and CAPA. ID takes several IDs. A filter on anything but a time can be negated, as in NOT-TYPE.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from itertools import filterfalse

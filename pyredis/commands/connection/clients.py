@@ -4,8 +4,6 @@ CLIENT KILL closes another client immediately: that client is removed from all q
 and receives nothing more. A client that kills itself still gets its reply.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final
 

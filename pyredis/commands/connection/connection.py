@@ -4,8 +4,6 @@ Authentication is delegated to `pyredis.engine.acl.enforcer`. Passwords are reda
 output and in the slow log.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from typing import Final

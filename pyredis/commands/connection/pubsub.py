@@ -7,8 +7,6 @@ replicas, which may have subscribers too. They are not written to the AOF.
 Source: redis.io, "Redis Pub/Sub".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Final
 

@@ -4,8 +4,6 @@ This module parses and validates the options; ``engine.tracking`` records the tr
 the invalidation messages.
 """
 
-from __future__ import annotations
-
 from typing import NoReturn
 
 from pyredis.commands.args import integer, syntax_error

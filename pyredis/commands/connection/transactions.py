@@ -11,8 +11,6 @@ that the reply refers to, or even the protocol version (HELLO).
 Source: redis.io, "Transactions".
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.engine import general

@@ -18,8 +18,6 @@ Differs from Redis: a ``#n`` offset that overflows 64 bits is an error instead o
 another position.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial, reduce

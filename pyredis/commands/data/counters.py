@@ -11,8 +11,6 @@ INCREX combines an increment with bounds and a TTL, which makes a rate limiter o
 ``INCREX key UBOUND 100 EX 60 ENX``. It is propagated as a SET too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ transaction or script, or for a command from the primary or the AOF, does SYNC f
 FLUSHDB and FLUSHALL are propagated even if nothing was deleted: a replica might have keys.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from pyredis.commands.args import integer_in, syntax_error

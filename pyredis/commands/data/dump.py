@@ -5,8 +5,6 @@ version set by ``rdb-version``; RESTORE reads every known version. A payload is 
 before anything changes, so a corrupt or malicious one only causes an error.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import INT64_MAX, integer, syntax_error

@@ -16,8 +16,6 @@ however the client typed it. Differs from Valkey: a search is refused if a polyg
 across so many members that it would hold up the server (see ``Polygon.select``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import field
 from operator import itemgetter

@@ -16,8 +16,6 @@ Differs from Redis: HEXPIRE and HPERSIST always treat an expired field as missin
 result depends on whether the field happens to have been deleted yet.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.data.hash_ttl_args import Request, parse_expire, parse_fields, time_ms

@@ -3,8 +3,6 @@
 Since Redis 8.4, options may stand before or after ``FIELDS numfields field ...``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

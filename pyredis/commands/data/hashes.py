@@ -12,8 +12,6 @@ that names an expired field deletes it; a command that lists the hash skips it. 
 check: as in Redis, they overwrite or remove the field and count it as having existed.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, integer, integer_in, syntax_error

@@ -6,8 +6,6 @@ modification is propagated and affects WATCH, but it sends no keyspace event, an
 allowed where writes are refused.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import c_string

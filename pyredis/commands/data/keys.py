@@ -8,8 +8,6 @@ both, and DEL does neither.
 TTL commands are in ``ttl.py``, commands on whole databases in ``databases.py``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import NO_SUCH_KEY, integer_in, syntax_error

@@ -12,8 +12,6 @@ For speed, LPUSH, RPUSH, LPOP and RPOP operate directly on the deque of a long l
 they call the methods of the type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

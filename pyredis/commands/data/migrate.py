@@ -12,8 +12,6 @@ Differs from Redis: each MIGRATE opens its own connection, and ends it with a re
 for ten seconds.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.base.records import holder

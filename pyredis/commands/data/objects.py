@@ -8,8 +8,6 @@ and for any string that was modified in place.
 The reference count is always 1, as in Redis, where keys share no values.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.help import help_reply

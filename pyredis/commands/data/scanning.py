@@ -7,8 +7,6 @@ found.
 Cursors are parsed as by C's strtoull (see `parse_unsigned`), which stops at a NUL byte.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ SPOP is random, so its effect is propagated instead: an SREM of the popped membe
 UNLINK if a count took the whole set.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

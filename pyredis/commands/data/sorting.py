@@ -16,8 +16,6 @@ As in Redis, sorting a sorted set converts it to the `skiplist` encoding. The co
 regardless of LIMIT.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from typing import Final

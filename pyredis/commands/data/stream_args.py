@@ -1,7 +1,5 @@
 """Helpers shared by the stream commands: parsing IDs, finding groups, propagation, replies."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Final, NoReturn
 

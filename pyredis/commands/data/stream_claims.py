@@ -12,8 +12,6 @@ A claim is propagated to the AOF and the replicas as an XCLAIM with the explicit
 time and delivery count. PEL changes do not affect WATCH and send no keyspace event.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from typing import Final

@@ -12,8 +12,6 @@ reply has one code per ID: 1 if the entry was deleted, 2 if ACKED prevented that
 was nothing to do.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

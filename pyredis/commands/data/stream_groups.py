@@ -7,8 +7,6 @@ These commands send keyspace events, but a change to a group does not count as a
 for WATCH. Destroying a group unblocks its waiting readers with an error.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import subcommand_error

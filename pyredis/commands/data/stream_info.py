@@ -5,8 +5,6 @@ tree here, so `radix-tree-nodes` is computed for the stream's first few hundred 
 extrapolated.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import islice
 from typing import Final

@@ -13,8 +13,6 @@ IDMPAUTO derives the ID exactly as Redis does, since snapshots carry these IDs b
 That hash is not cryptographic, but a collision can only hide a message of the same producer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 

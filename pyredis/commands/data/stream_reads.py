@@ -21,8 +21,6 @@ there is no XCLAIM is propagated as XGROUP CREATECONSUMER. Unlike in Redis, read
 propagated too, because it raises the delivery counts, with which programs limit their retries.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Final
 

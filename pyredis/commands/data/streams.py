@@ -11,8 +11,6 @@ always propagated as a length, which removes the oldest first. A command from th
 combine LIMIT with an exact threshold, because Redis leaves the LIMIT in when it propagates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import lru_cache, partial

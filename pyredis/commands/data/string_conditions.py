@@ -9,8 +9,6 @@ These commands are propagated without their condition, since it has already been
 replica has the same data.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import integer_in

@@ -5,8 +5,6 @@ way too (PEXPIREAT), so it means the same on a replica and when the AOF is repla
 past deletes the key immediately, which is propagated as a deletion.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, INT64_MIN, c_string, integer

@@ -17,8 +17,6 @@ Differs from Redis: a request with more than 64 keys visits a repeated key only 
 of its weights, so that a short request cannot block the server. Sums may then round differently.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from functools import reduce

@@ -4,8 +4,6 @@
 keys is propagated to the AOF and the replicas as a ZPOPMIN or ZPOPMAX of the chosen key.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -8,8 +8,6 @@ Since Redis 6.2, ZRANGE can do everything that ZREVRANGE, ZRANGEBYSCORE, ZRANGEB
 reverse forms do. Those accept the same options, except the ones that their names imply.
 """
 
-from __future__ import annotations
-
 from typing import Final, Literal
 
 from pyredis.commands.args import index_interval, integer, syntax_error

@@ -8,8 +8,6 @@ Scores are returned as floats where RESP3 has doubles, and the encoder formats t
 reply is a ``Scored``: [member, score] pairs in RESP3, one flat array in RESP2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 

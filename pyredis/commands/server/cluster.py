@@ -5,8 +5,6 @@ CLUSTER HELP, return the same error unless ``cluster-enabled`` is set. A cluster
 specs with other handlers: see ``cluster/server/commands.py``.
 """
 
-from __future__ import annotations
-
 from typing import Final, NoReturn
 
 from pyredis.engine.context import Context

@@ -1,7 +1,5 @@
 """SLOWLOG, and Valkey's COMMANDLOG, which also shows large requests and large replies."""
 
-from __future__ import annotations
-
 from itertools import islice
 from typing import Final
 

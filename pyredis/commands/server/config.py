@@ -4,8 +4,6 @@
 permissions and builds the replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 

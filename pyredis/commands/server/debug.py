@@ -7,8 +7,6 @@ arguments. The handler's usage string and docstring become its entry in DEBUG HE
 Debug flags that other components read are stored in ``engine.switches``.
 """
 
-from __future__ import annotations
-
 import sys
 import textwrap
 from binascii import crc_hqx

@@ -1,7 +1,5 @@
 """The FUNCTION and FCALL commands: Lua libraries that are persisted and replicated."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import TYPE_CHECKING, Any
 

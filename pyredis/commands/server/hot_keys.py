@@ -1,7 +1,5 @@
 """The HOTKEYS command. ``pyredis.engine.hot_keys`` does the tracking."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Final
 

@@ -9,8 +9,6 @@ In RESP3, unordered lists (flags, categories, tips, history) are sets, and name-
 maps. RESP2 clients get both as flat arrays.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final

@@ -4,8 +4,6 @@ LATENCY HISTOGRAM does not use the latency monitor. Each entry of the command ta
 its calls in power-of-two buckets, indexed by the bit length of the duration in nanoseconds.
 """
 
-from __future__ import annotations
-
 from itertools import compress
 
 from pyredis.commands.help import help_reply

@@ -4,8 +4,6 @@ All sizes are estimates: see ``pyredis/engine/memory/accounting.py`` for keys an
 ``pyredis/engine/memory/meter.py`` for the server.
 """
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyredis.commands.args import integer, syntax_error

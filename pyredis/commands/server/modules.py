@@ -6,8 +6,6 @@ LIST names the modules whose commands ``pyredis.modules`` implements. If
 invalid module file.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.help import help_reply

@@ -1,7 +1,5 @@
 """SAVE, BGSAVE, BGREWRITEAOF and LASTSAVE. The RDB logic is in ``pyredis.persistence.saver``."""
 
-from __future__ import annotations
-
 from pyredis.commands.args import syntax_error
 from pyredis.node.context import DataContext
 from pyredis.protocol.resp import OK, Reply, Simple

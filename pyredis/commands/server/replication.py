@@ -4,8 +4,6 @@ The logic is in ``pyredis.replication``: ``role`` manages the server's role, ``p
 replicas, and ``failover`` implements FAILOVER.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final, Protocol

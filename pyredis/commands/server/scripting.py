@@ -1,7 +1,5 @@
 """The EVAL family of commands, and SCRIPT. ``pyredis.scripting`` runs the scripts."""
 
-from __future__ import annotations
-
 from pyredis.commands.args import NOT_INTEGER, integer
 from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context

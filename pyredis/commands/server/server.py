@@ -1,7 +1,5 @@
 """General server commands: TIME, INFO, LOLWUT and SHUTDOWN."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import integer, integer_in, syntax_error

@@ -6,8 +6,6 @@ the number of acknowledgements, sent when there are enough or the timeout expire
 guarantee durability: a replica that has acknowledged a write can still be lost.
 """
 
-from __future__ import annotations
-
 from functools import partial
 
 from pyredis.commands.args import INT64_MAX, integer, integer_in, positive

@@ -1,7 +1,5 @@
 """Grading files: one submission or those of a class, and the results as JSON and CSV."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

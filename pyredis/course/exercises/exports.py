@@ -10,8 +10,6 @@ The first part of a path tells whose file it is:
 A ZIP is never unpacked: only the answers are read, into memory.
 """
 
-from __future__ import annotations
-
 import io
 import os
 import re

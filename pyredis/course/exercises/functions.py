@@ -4,8 +4,6 @@ The comparison with the specification decides whether a function is right. The r
 servers call it, then show what harm a wrong one does.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import partial

@@ -7,8 +7,6 @@ submission it puts the student's files into ``submission/``, runs ``run_autograd
 ``results/results.json``. See "Autograder Specifications" in Gradescope's documentation.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import sys

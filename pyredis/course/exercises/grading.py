@@ -10,8 +10,6 @@ Each kind of exercise has a *marker*: a generator that enters the result of each
 ``Sheet``, and yields after each check. This module has the markers of exercises with text answers.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, Unpack

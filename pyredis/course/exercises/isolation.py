@@ -9,8 +9,6 @@ Where the system allows it, the limits do not count real time, so a busy machine
 docs/lecturers.md says what the isolation does not stop.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

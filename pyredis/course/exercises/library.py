@@ -1,7 +1,5 @@
 """Finding and reading the files of exercises: the built-in ones, and those of a course."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import os

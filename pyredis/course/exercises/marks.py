@@ -4,8 +4,6 @@ An exercise plans its checks, each with its points. A submission gets the points
 it passes, whatever happens in the others. A check that consists of rules can earn partial credit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace

@@ -4,8 +4,6 @@ An exercise is one TOML file, and contains no code. Its name is that of the file
 here define the keys; docs/own-exercises.md describes them with examples.
 """
 
-from __future__ import annotations
-
 import ast
 import hashlib
 import re

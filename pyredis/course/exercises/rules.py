@@ -8,11 +8,10 @@ enumeration comes back as its name.
 The lab's checks keep the built-in rules, so a wrong function cannot hide its mistakes from them.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 import re
+from annotationlib import Format
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -74,7 +73,7 @@ class Rule(NamedTuple):
 
     def template(self) -> str:
         """Return the source of the function without a body, after that of its result's type."""
-        lines = ["from __future__ import annotations", ""]
+        lines = []
         if self.returns.enumeration is not None:
             source = inspect.getsource(self.returns.enumeration)
             named = re.sub(r"(\w+) = auto\(\)", r'\1 = "\1"', source)
@@ -121,7 +120,8 @@ class Rule(NamedTuple):
 
 @cache
 def _parameters(function: Function) -> list[str]:
-    return list(inspect.signature(function).parameters)
+    # Some annotations name what only a type checker imports.
+    return list(inspect.signature(function, annotation_format=Format.FORWARDREF).parameters)
 
 
 class Replacement:

@@ -7,8 +7,6 @@ The arguments after the Python file are those of ``pyredis-server``. If a functi
 prints the reason and exits. ``pyredis lab run --real --with my.py`` starts its servers this way.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Sequence

@@ -11,8 +11,6 @@ is valid only for the very same arguments, so a change to a generator here inval
 The generators yield the values of a function's *inputs*, which ``rules.py`` lists.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Callable, Iterator, Sequence

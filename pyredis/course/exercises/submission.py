@@ -6,8 +6,6 @@ module is the other process. That process cannot import pyredis, so all that it 
 file, which imports only the standard library.
 """
 
-from __future__ import annotations
-
 import ast
 import io
 import json

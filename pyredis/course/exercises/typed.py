@@ -3,8 +3,6 @@
 What has no clear meaning raises UnclearError, whose message says what to write.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Collection, Iterator

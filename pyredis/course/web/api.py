@@ -15,8 +15,6 @@
 contradicts its document. If there are any, the run has no scenes.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ Markdown is parsed here into *trees*: lists whose items are strings or ``[tag, a
 The page creates elements from them, and never parses HTML. HTML in the source is ordinary text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, Final

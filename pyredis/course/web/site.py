@@ -11,8 +11,6 @@
 The page loads nothing from other origins.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import io

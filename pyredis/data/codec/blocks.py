@@ -8,8 +8,6 @@ finds. If a block is too large to keep its compact encoding, Redis detects the d
 conversion and rejects it, and so does this module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Final
 

@@ -5,8 +5,6 @@ One data type has several type numbers, one for each way in which it has ever be
 Source: ``RDB_TYPE_*`` in Redis' ``rdb.h``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 VERSION_MIN: Final = 9

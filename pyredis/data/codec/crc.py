@@ -4,8 +4,6 @@
 table is used, which manages a few megabytes per second.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from typing import Final

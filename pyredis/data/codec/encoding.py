@@ -20,8 +20,6 @@ decides whether to accept it.
 ``Encoder`` encodes. Like Redis, it tries to compress strings longer than 20 bytes (``lzf.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice, repeat
 from struct import Struct

@@ -19,8 +19,6 @@ intset      bytes per integer (4), count (4), the integers in ascending order; a
 All three can be read, but only intsets are written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from struct import calcsize, pack, unpack_from
 from typing import Final

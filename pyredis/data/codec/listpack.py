@@ -20,8 +20,6 @@ Encoding and decoding cost O(bytes), a fraction of a microsecond per entry. The 
 (short strings, integers up to 127) use lookup tables.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from struct import Struct
 from struct import error as StructError

@@ -15,8 +15,6 @@ would make saving 20 times slower. Files from other servers must be readable in 
 module has a decompressor of its own, which takes O(instructions + output).
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from typing import Any, Final
 

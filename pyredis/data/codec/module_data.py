@@ -8,8 +8,6 @@ Source: redis.io, "Modules API for native types"; Redis' ``moduleTypeEncodeId`` 
 ``rdbLoadCheckModuleValue``.
 """
 
-from __future__ import annotations
-
 import re
 import string
 import struct

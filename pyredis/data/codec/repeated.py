@@ -12,8 +12,6 @@ Set members and hash fields must be unique. A recurring range that contains a me
 the same alignment, therefore proves that the block is corrupt before it is fully expanded.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, MutableSequence, Sequence
 from typing import Final, NamedTuple

@@ -13,8 +13,6 @@ different encodings, which no server writes, is found only by the decoder; it ke
 ``strict``, all listpacks in which that is possible are left to the decoder.
 """
 
-from __future__ import annotations
-
 import re
 from struct import Struct
 from typing import Final

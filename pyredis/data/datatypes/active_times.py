@@ -4,8 +4,6 @@ Before version 11, a consumer has only the time at which it was last seen. So th
 ``inactive`` survives a restart, an AUX field follows such a stream. Redis skips it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.codec.codes import STREAM_1, STREAM_2

@@ -5,8 +5,6 @@ A ``DataType`` has no state. Its methods take the value as an argument, because 
 ``RedisModuleTypeMethods``; for its built-in types, Redis switches on ``robj.type`` instead.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import islice

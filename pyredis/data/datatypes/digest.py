@@ -3,8 +3,6 @@
 Source: ``xorDigest`` and ``mixDigest`` in Redis' ``debug.c``.
 """
 
-from __future__ import annotations
-
 from hashlib import sha1
 from typing import Final
 

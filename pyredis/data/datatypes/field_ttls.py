@@ -13,8 +13,6 @@ Older RDB versions cannot represent such a hash. It is therefore always written 
 regardless of the file's version, and older servers refuse to load it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 

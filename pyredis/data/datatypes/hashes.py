@@ -1,7 +1,5 @@
 """Saving, loading, copying and measuring hashes. Field TTLs are in ``field_ttls.py``."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import TYPE_CHECKING, Any, ClassVar, Final

@@ -1,7 +1,5 @@
 """Saving, loading, copying and measuring lists (``structures/lists.py``)."""
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_right
 from collections import deque

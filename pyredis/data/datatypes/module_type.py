@@ -6,8 +6,6 @@ structure and its record, which ends with ``register(MyType())``. ``tests/data/d
 is a complete example.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, ClassVar

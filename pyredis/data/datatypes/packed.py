@@ -27,8 +27,6 @@ a listpack. Redis loads both forms.
 Cost: packing and unpacking each take about 0.1 us per string.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable
 from functools import cache

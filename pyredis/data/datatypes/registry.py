@@ -1,7 +1,5 @@
 """The registry of all data types, indexed by Python class and by module type name."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyredis.base.starting import load

@@ -1,7 +1,5 @@
 """Saving, loading, copying and measuring sets (``structures/sets.py``)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
 from typing import TYPE_CHECKING, Any, ClassVar, Final

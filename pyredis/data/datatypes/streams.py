@@ -9,8 +9,6 @@ Released entries and idempotent producers need the RDB types of Redis 8.8 and 8.
 have them are written with these types, so that older servers can read all others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from operator import itemgetter

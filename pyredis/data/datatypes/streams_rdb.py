@@ -30,8 +30,6 @@ regular expression validates it when it is loaded. Only the IDs are then decoded
 packed (see ``structures/streams.py``).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import cache

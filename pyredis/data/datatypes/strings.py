@@ -1,7 +1,5 @@
 """Saving, loading, copying and measuring strings, which are plain Python objects."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, ClassVar, Final
 

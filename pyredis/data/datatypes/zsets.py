@@ -1,7 +1,5 @@
 """Saving, loading, copying and measuring sorted sets (``structures/zset.py``)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from math import inf, isfinite, isnan

@@ -18,8 +18,6 @@ access, not two. A key keeps its LFU counter in RENAME and MOVE, where Redis 8.8
 Redis: ``updateLFU``, ``LFULogIncr``, ``LFUDecrAndReturn``, ``estimateObjectIdleTime``.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 

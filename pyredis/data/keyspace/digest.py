@@ -12,8 +12,6 @@ in and then every key is added with XOR, so that their order does not matter.
 Cost: O(bytes of data), with one or two SHA1 computations per element.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 

@@ -36,8 +36,6 @@ run while no client is active.
 Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n) per field.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

@@ -13,8 +13,6 @@ of its fields have expired.
 Cost: O(1) to check a field and O(log n) to delete it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -11,8 +11,6 @@ is in the future for the replica.
 Cost: that of the digest, and a sort of the keys that have a TTL and of all streams.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any

@@ -4,8 +4,6 @@ The time is cached once per batch of commands, so a lookup never reads a clock. 
 fields directly, so setting one affects all of them.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, Final

@@ -20,8 +20,6 @@ Cost: O(1) per element; a share is overrun by at most one chunk. Dropping a whol
 times faster, so a database that holds only strings is dropped in one step once it is small enough.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Iterator
 from gc import get_referents

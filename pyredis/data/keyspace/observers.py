@@ -13,8 +13,6 @@ only notes the key, and adds itself to ``Keyspace.unmeasured``. After the comman
 its ``measure_changed``, which reads the value.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:

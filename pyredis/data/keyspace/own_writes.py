@@ -20,8 +20,6 @@ Differs from Redis, where such servers stay inconsistent until the next full syn
 any.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -31,8 +31,6 @@ Packing is no modification: it affects no WATCH, notification, access time or re
 only on the commands and the cached clock, so it is deterministic in the simulator.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.datatypes.packed import NO_STAMP, PACKED_CLASSES, Packed, pack

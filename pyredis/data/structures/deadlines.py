@@ -10,8 +10,6 @@ Used for hash field expiration, for the keys whose hashes have expiring fields, 
 of blocked clients.
 """
 
-from __future__ import annotations
-
 from heapq import heapify, heappop, heappush
 from typing import Any, Final
 

@@ -23,8 +23,6 @@ Differs from Redis: the distance between antipodes, whose haversine may round to
 half the circumference instead of NaN.
 """
 
-from __future__ import annotations
-
 from binascii import hexlify, unhexlify
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Sequence

@@ -11,8 +11,6 @@ only stores deadlines: an expired field remains an ordinary field until
 All methods are O(1) unless stated otherwise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from pyredis.data.structures.deadlines import Deadlines

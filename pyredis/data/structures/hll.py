@@ -35,8 +35,6 @@ Differs from Redis: a sparse value must encode exactly 16384 registers, whereas 
 trailing VALs; a truncated XZERO is corrupt; and an infinite estimate becomes the maximum integer.
 """
 
-from __future__ import annotations
-
 import re
 from binascii import a2b_base64, b2a_base64
 from bisect import bisect_right

@@ -9,8 +9,6 @@ A subclass implements `_keys` and `_small`, may override `listing`, and reports 
 removed key to `index` unless that is None.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from collections.abc import Mapping
 from itertools import islice

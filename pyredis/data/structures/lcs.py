@@ -31,8 +31,6 @@ and one ``bit_length`` regardless of its length. Memory use is little more than 
 compared with four bytes in Redis' table.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 Text = bytes | bytearray

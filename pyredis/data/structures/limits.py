@@ -3,8 +3,6 @@
 The server configuration implements it.
 """
 
-from __future__ import annotations
-
 from typing import Protocol
 
 

@@ -20,8 +20,6 @@ it was filled. Also, with limits of 16 kB or more, a long list of tiny entries c
 here, at RECOUNT entries.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice

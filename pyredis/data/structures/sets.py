@@ -15,8 +15,6 @@ whose loop also runs in C.
 All methods are O(1) unless stated otherwise.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Sequence
 from itertools import filterfalse, islice

@@ -22,8 +22,6 @@ Times are Unix times in ms. A consumer's ``seen_ms`` is when it last requested e
 ``active_ms`` is when it last received any (-1 if never).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from heapq import heapify, heappop, heappush

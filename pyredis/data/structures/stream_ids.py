@@ -8,8 +8,6 @@ As in Redis, both numbers are parsed like C's strtoull does (see `parse_unsigned
 ends the text.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.protocol.integers import parse_unsigned

@@ -13,8 +13,6 @@ periodic task is needed. All operations are O(1), amortized, unless stated other
 Source: Redis' documentation, "Idempotent message processing" (8.6).
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Iterator
 from typing import Final

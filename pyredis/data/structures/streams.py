@@ -35,8 +35,6 @@ An entry with one field and a 10-byte value uses 165 bytes (measured): 43 for th
 tuple and 40 for the ID.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from itertools import groupby, islice

@@ -5,8 +5,6 @@ modify in place (encoding ``raw``). The result of INCR is an ``int``, and an int
 INCRBYFLOAT is a ``RawInteger``.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 

@@ -9,8 +9,6 @@ Collections track the total weight of their elements in ``payload`` for
 that adds or removes elements updates it. While it is None, the only cost is one comparison.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final

@@ -3,8 +3,6 @@
 The package xxhash computes it. It is imported on first use, and does not exist in the browser.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.base.starting import load

@@ -30,8 +30,6 @@ The `skiplist` flag determines what OBJECT ENCODING reports. It is set permanent
 exceeds the listpack limits. Its only other effects are on ZSCAN and the sign of zero.
 """
 
-from __future__ import annotations
-
 from binascii import crc32
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator, Mapping

@@ -19,8 +19,6 @@ until its connection closes. The rest of its transaction must not run with anoth
 permissions; in Redis it runs as ``default``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 

@@ -7,8 +7,6 @@ not push out all other entries.
 Source: redis.io, "ACL LOG". Adding an entry is O(1).
 """
 
-from __future__ import annotations
-
 from collections import deque
 from itertools import islice
 from typing import Final, Literal

@@ -23,8 +23,6 @@ Source: redis.io, "ACL" and "ACL SETUSER". A check costs O(patterns * keys), mos
 patterns that grant a permission are compiled into one matcher when it is first needed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache, cached_property

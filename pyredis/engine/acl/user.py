@@ -11,8 +11,6 @@ printed quoted there. This lets the printed rules be parsed back.
 Source: redis.io, "ACL" and "ACL SETUSER".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from functools import cache

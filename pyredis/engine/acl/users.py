@@ -13,8 +13,6 @@ Source: redis.io, "ACL". This module does no I/O; `pyredis.engine.acl.enforcer` 
 and reads and writes the ACL file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Final

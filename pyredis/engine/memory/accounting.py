@@ -32,8 +32,6 @@ at the beginning. The first change to a key saves that size in ``initial_sizes``
 value it saves 0, because ``measure_changed`` adds the whole size when it first measures a value.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import field
 from typing import TYPE_CHECKING, Final

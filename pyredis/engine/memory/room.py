@@ -11,8 +11,6 @@ Two things can be lacking:
   or after ``COVERED_BYTES`` of input or growth, since fast clients can fill it between two crons.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.memory.accounting import entry_bytes

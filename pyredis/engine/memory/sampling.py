@@ -23,8 +23,6 @@ it was in the pool is not evicted because of its outdated rank.
 Redis: ``evictionPoolPopulate``, ``performEvictions``.
 """
 
-from __future__ import annotations
-
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 

@@ -15,8 +15,6 @@ pause releases it.
 Source: redis.io, BLPOP, "Serving blocking operations".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 

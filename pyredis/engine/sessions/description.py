@@ -8,8 +8,6 @@ and ``omem-unshared`` count. The pipeline length is the number of requests in a 
 limit that ``lookahead`` sets in Redis.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.config.kinds import decode

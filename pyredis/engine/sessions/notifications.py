@@ -16,8 +16,6 @@ listed with their lengths, as in ``4:name,3:age``.
 Source: redis.io, "Redis keyspace notifications" and "Redis subkey notifications".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 

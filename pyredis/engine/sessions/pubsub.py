@@ -7,8 +7,6 @@ O(subscribers of the channel + patterns).
 Source: redis.io, "Redis Pub/Sub" and "Redis keyspace notifications".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -7,8 +7,6 @@ mostly through admission checks (``gates.py``). An ordinary session has no such 
 none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Protocol
 

@@ -38,8 +38,6 @@ Cost: O(1) to remember a key; O(readers of the key + layers * log prefixes) per 
 log k) to broadcast k keys, encoded once per protocol version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from typing import TYPE_CHECKING, Final, Literal

@@ -8,8 +8,6 @@ fact as a flag per key.
 Source: redis.io, "Transactions".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

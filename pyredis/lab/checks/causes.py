@@ -19,8 +19,6 @@ such ancestor, the write was overwritten or its key has moved. ``copies.py`` has
 A verdict says "them", because the writes with equal verdicts are reported together.
 """
 
-from __future__ import annotations
-
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 

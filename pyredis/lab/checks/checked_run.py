@@ -1,7 +1,5 @@
 """The view of a simulation that the checks have. ``lab/run/simulation.py`` implements it."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:

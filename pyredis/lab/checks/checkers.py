@@ -28,8 +28,6 @@ linearizability.)
 ``checks_made`` counts how often each check had something to compare.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import TYPE_CHECKING

@@ -1,7 +1,5 @@
 """What the checkers of all kinds of deployment have in common, and what a run asks of them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING, Final
 

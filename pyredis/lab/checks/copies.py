@@ -33,8 +33,6 @@ held it, and so examines the start of B. Write 2 has the cause ``not-replicated`
 no candidate had the write. The loss of write 1 is a violation, because c should have been promoted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -3,8 +3,6 @@
 ``copies.py`` compares this record with the server after each batch, and then updates it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple

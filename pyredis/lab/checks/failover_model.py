@@ -5,8 +5,6 @@ cluster derive from it, in ``pyredis/lab/sentinel/failover_model.py`` and
 ``pyredis/lab/cluster/failover_model/model.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -4,8 +4,6 @@ Liveness checks need this global view, which no server has. An algorithm guarant
 nodes that can reach each other, and only some time after the last fault.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from itertools import combinations

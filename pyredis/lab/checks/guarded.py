@@ -5,8 +5,6 @@ may erase those writes on a replica that it could have heard in time. In return,
 writes that it has accepted since the restart, if no other server has them.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.losses import Cause, Verdict, seconds

@@ -22,8 +22,6 @@ if a packet on the routes concerned was late. A replica with a healthy link must
 second behind, so a crash cannot hide a primary that had stopped replicating.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple

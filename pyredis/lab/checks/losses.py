@@ -4,8 +4,6 @@
 that meets none of them is a violation.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterable, Iterator
 from itertools import groupby

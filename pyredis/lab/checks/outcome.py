@@ -4,8 +4,6 @@ A successful run reports as much as a failed one: which acknowledged writes are 
 how often each check was made. A check that was never made proves nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ A failover may lose a write only if the old primary had a fault, and no candidat
 Neither can be established afterwards, so both facts are recorded at once.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.lab.checks.losses import seconds

@@ -11,8 +11,6 @@ trees. Here a was killed, b took over, and a came back as a second primary:
     └── a, RESTART at 9 s
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Iterator
 from dataclasses import dataclass, field

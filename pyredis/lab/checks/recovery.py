@@ -5,8 +5,6 @@ pauses writes, and each replica that leads to a running primary has that primary
 that leads to none is exempt from both.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.lab.nodes.node import ProcessState

@@ -4,8 +4,6 @@ All three follow from one rule: a replication ID names a stream of bytes, and an
 stream determines a server's data.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.data.keyspace.fingerprint import fingerprint

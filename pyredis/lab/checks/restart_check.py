@@ -5,8 +5,6 @@ loads. Only the latest writes may be missing: none after a shutdown that saved, 
 append-only file only those that ``appendfsync`` had not yet made durable.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.common import CommonCheckers

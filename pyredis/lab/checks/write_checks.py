@@ -5,8 +5,6 @@
   as the workload never deletes them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 

@@ -5,8 +5,6 @@ writes that a replica lacks are ``on_primary & ~on_replica``, which is cheap eno
 every batch of every server.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 

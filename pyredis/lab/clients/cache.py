@@ -6,8 +6,6 @@ database. The database answers one query at a time, so it builds up a queue when
 restarts empty. Nothing merges the queries for one key: that is the cause of a cache stampede.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from typing import TYPE_CHECKING, NamedTuple

@@ -11,8 +11,6 @@ At the end of a run, ``problem`` says whether the client was served at all, beca
 no client could write proves nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Protocol

@@ -7,8 +7,6 @@ A connection also observes its server at the instant when that sends a reply. No
 do so, but the checks need the server's state from before the reply has crossed the network.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple

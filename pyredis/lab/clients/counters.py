@@ -1,7 +1,5 @@
 """The counters of conditions that need only the clients' own records, also on real processes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -4,8 +4,6 @@ Each client has one *driver*, which is called whenever an operation is due. A dr
 how its connection finds a server, so every kind of operation works in every kind of deployment.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial

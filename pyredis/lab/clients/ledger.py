@@ -5,8 +5,6 @@ A write is *acknowledged* when its reply arrives. The client records which serve
 which replication offset. If the connection is lost first, the result is unknown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The parameters of a simulated client."""
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyredis.lab.clients.cache import CacheSettings

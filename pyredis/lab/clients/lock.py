@@ -8,8 +8,6 @@ In the history, the expiry is a ``release`` that gets no reply: it is called whe
 count ends, and the server may drop the key at any later time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from itertools import combinations

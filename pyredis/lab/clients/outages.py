@@ -5,8 +5,6 @@ with the next reply that is not an error, or with the client's work. So its prec
 between two operations. The commands of a mix do not count.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple
 

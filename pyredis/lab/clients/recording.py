@@ -11,8 +11,6 @@ What the client records is all that it can know:
 - With ``wait``, a write that WAIT does not confirm counts as one without a reply.
 """
 
-from __future__ import annotations
-
 import itertools
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -6,8 +6,6 @@ harmless as long as all copies of the data stay equal. A *mix* is a list of comm
 default all except scripts, which are slow, and the types that a Redis without modules lacks.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final

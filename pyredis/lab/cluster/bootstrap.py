@@ -5,8 +5,6 @@ cluster. The slots are divided evenly, in the order of the shards, and the first
 is its primary. Any other node is alone until a CLUSTER MEET introduces it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 

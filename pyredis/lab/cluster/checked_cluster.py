@@ -1,7 +1,5 @@
 """What the checks of a cluster share: the true state of the run, and the means to report."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, cast
 
 from pyredis.cluster.extensions.keep_keys import KeepKeys

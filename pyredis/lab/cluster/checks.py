@@ -26,8 +26,6 @@ that the cluster recovers after the last fault. As for Sentinel, most checks app
 fault has happened at a time (``pyredis/lab/checks/fault_timeline.py``).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

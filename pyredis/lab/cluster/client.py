@@ -5,8 +5,6 @@ it to another node permanently, and ASK for one operation; the redirected operat
 there. If the connection is lost or the node cannot serve, it asks the next node.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.cluster.model.slots import tag_of

@@ -4,8 +4,6 @@ One message between them resolves a collision. Unlike the check ``agreement`` of
 whose name it shares, this one applies while other nodes still have faults.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ Unlike the others in ``checks.py``, they hold under all faults and do not depend
 identified by their IDs, because a host whose disk was erased is a new voter.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -10,8 +10,6 @@ As in Redis, these are exempt:
   that takes a claim which the target has conceded.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.base.quorum import majority

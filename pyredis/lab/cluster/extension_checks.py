@@ -11,8 +11,6 @@ address of its primary.
 liveness checks.
 """
 
-from __future__ import annotations
-
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 

@@ -14,8 +14,6 @@ With ``fast-detection``, the winner must also have flagged the primary FAIL with
 terms, a few messages and a run of the cron. The election's random delay would hide a late flag.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.cluster.model import events

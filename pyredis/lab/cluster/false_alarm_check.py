@@ -6,8 +6,6 @@ it cancels one of those voters. On a network that loses packets any node may see
 the check does not apply there.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.base.quorum import majority

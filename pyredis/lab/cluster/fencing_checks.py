@@ -10,8 +10,6 @@ Both are checked whenever a client's write is acknowledged. A replaced primary m
 so its readiness for writes is also checked after each of its batches.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 

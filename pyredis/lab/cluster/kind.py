@@ -1,7 +1,5 @@
 """The simulator's support for Redis Cluster; ``lab/run/kinds.py`` defines the interface."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 

@@ -30,8 +30,6 @@ At T = 5 s that is 13.75 s for the owners and 23.75 s for service. Three cases a
 What only an operator can fix is exempt (``exemptions.py``).
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final, cast
 

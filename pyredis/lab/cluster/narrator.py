@@ -1,7 +1,5 @@
 """What the cluster tells the story of a run; ``lab/run/narrator.py`` defines the interface."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, Final

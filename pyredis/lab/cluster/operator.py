@@ -14,8 +14,6 @@ the procedure stops there, as redis-cli does. Procedures run concurrently unless
 same slot. Those for slots are in ``resharding.py``.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Final, assert_never, cast
 

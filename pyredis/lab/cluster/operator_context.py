@@ -3,8 +3,6 @@
 ``scenario/procedure.py`` defines what a procedure is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple, Protocol

@@ -6,8 +6,6 @@ writes. Packets leave at the end of a batch, after every sync, so if the power f
 node has received the vote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

@@ -4,8 +4,6 @@
 stop where it stops. ``close_open_slots`` is what a careful operator does by hand.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 

@@ -7,8 +7,6 @@
 of them, which shows what each mechanism is for.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Any, Final
 

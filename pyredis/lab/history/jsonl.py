@@ -6,8 +6,6 @@
 docs/histories.md describes the keys.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections import defaultdict

@@ -5,8 +5,6 @@ A model is a first state and a function ``step(state, operation)``. It returns t
 reply is stepped as one that succeeds, because the search can also leave it out.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 

@@ -4,8 +4,6 @@ Calls and replies are *events*, numbered in the order in which they happened. Th
 these numbers. Times are there for the reader.
 """
 
-from __future__ import annotations
-
 import json
 from dataclasses import dataclass, field
 from typing import Any, Final, Literal, NamedTuple

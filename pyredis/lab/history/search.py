@@ -19,8 +19,6 @@ The problem is NP-complete (Gibbons and Korach, 1997). The time is exponential i
 operations that overlap, and one without a reply overlaps all later ones. So there is a budget.
 """
 
-from __future__ import annotations
-
 import heapq
 import itertools
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -13,8 +13,6 @@ the history proves it:
 So a linearizable history has both guarantees. They say nothing about locks.
 """
 
-from __future__ import annotations
-
 import bisect
 import itertools
 from collections import defaultdict

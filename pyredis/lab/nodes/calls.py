@@ -5,8 +5,6 @@ and the caller is then suspended for as long as the call would have taken. If th
 now, or a route is blocked, the caller gets no reply and is suspended until its timeout.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.lab.world.world import US_PER_MS

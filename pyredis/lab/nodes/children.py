@@ -6,8 +6,6 @@ exits, after a random time (see ``world/storage.py``). Its output to a pipe beco
 pieces. A pipe holds 64 KB; when it is full, the child waits for the reader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

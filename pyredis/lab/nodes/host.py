@@ -1,7 +1,5 @@
 """The operating system services of a simulated server: sleep, crash, restart, blocking calls."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from pyredis.engine.host import Crash, Host, Line

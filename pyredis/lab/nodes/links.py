@@ -11,8 +11,6 @@ for the next attempt.
 Inbound links are numbered -1, -2, -3 and so on.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING

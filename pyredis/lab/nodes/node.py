@@ -17,8 +17,6 @@ Like a real event loop, a program works in *batches*: one batch for each event, 
 queued events. Computation takes no virtual time; an fsync takes ``sync_us``.
 """
 
-from __future__ import annotations
-
 import enum
 import traceback
 from collections.abc import Callable, Iterable

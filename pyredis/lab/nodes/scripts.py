@@ -5,8 +5,6 @@ SCRIPT KILL can arrive, and a script that waits for TIME to advance never ends. 
 the script's work instead, so a run stops at the same instruction on every machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 

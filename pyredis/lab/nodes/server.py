@@ -8,8 +8,6 @@ A ``SimDataNode`` is the host on which it runs. The host keeps what outlives the
 checkers' callbacks and the synchronization counters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 

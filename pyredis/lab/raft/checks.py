@@ -8,8 +8,6 @@ lost-write   A leader has every acknowledged write. Only an operator can justify
 liveness     At the end there is a leader, if nothing has hindered a majority for some time.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, NamedTuple, cast

@@ -12,8 +12,6 @@ depend on what the guards decide.
                            stopped counting them, and the follower has given up its vote.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

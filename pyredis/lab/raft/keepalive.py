@@ -1,7 +1,5 @@
 """The simulator's counterpart of ``KeepaliveThread`` in ``raft/server/process.py``."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.lab.nodes.node import ProcessState

@@ -1,7 +1,5 @@
 """The simulator's support for Raft groups; ``lab/run/kinds.py`` defines the interface."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 

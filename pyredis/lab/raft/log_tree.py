@@ -5,8 +5,6 @@ enough, since a term can have two leaders. Here an entry is identified by all th
 commit is in Git. A log is then a path from the root, and logs that differ are on two *branches*.
 """
 
-from __future__ import annotations
-
 import zlib
 from collections import defaultdict
 from dataclasses import dataclass, field

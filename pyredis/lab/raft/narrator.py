@@ -1,7 +1,5 @@
 """What Raft tells the story of a run; ``lab/run/narrator.py`` defines the interface."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterator
 from functools import lru_cache

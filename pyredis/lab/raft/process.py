@@ -1,7 +1,5 @@
 """A member of a Raft group as a simulated program."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.nodes.node import ProcessState

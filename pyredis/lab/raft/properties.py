@@ -14,8 +14,6 @@ Figure 3 assumes that no member forgets what it has synced. Once one has, the we
 ``damage.py`` take its place.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 

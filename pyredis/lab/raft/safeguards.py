@@ -5,8 +5,6 @@
 Each function here is a deliberately faulty replacement for one in the product.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.held_output import HeldOutput

@@ -4,8 +4,6 @@ Each family of actions has one ``match`` that ends in ``assert_never``, so mypy 
 has no case. ``testbed/actions.py`` does the same on real processes.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, assert_never
 
 from pyredis.lab.nodes.node import ProcessState, SimNode

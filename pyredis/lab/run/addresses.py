@@ -3,8 +3,6 @@
 This happens each time that a command is sent, because a fault can give a host a new address.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ An expectation with a time is scheduled like a step. The others are decided afte
 scenario, in the order of their lines. Either kind may make the run longer than the scenario.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Final
 

@@ -9,8 +9,6 @@
     cards and sentences   a ``narrator``
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, Protocol
 

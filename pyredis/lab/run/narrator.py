@@ -4,8 +4,6 @@
 ``narrator.py``. A narrator only reads, so it can also look at a node in a real process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum
 from typing import (

@@ -4,8 +4,6 @@ Each command is sent shortly after the one before has been answered. Commands by
 network, so no partition separates the operator from a server.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Mapping
 from functools import partial

@@ -5,8 +5,6 @@ Instead, a safeguard names the function that implements the rule and a replaceme
 and the replacement is patched in for the duration of the run.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, NamedTuple

@@ -17,8 +17,6 @@ It removes, in this order and again until nothing more can be removed:
 Random faults have become steps before that. The result is a scenario for the same seed.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -17,8 +17,6 @@ A run can also be driven in parts, and be given more steps meanwhile:
     outcome = run.finish()
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final, NamedTuple, Protocol, cast

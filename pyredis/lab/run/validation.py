@@ -4,8 +4,6 @@ The lines of each node are loaded as a configuration file. ``rename-command`` an
 directives are checked too, although a server would notice errors in them only when it starts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import cache
 

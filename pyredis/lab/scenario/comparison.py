@@ -1,7 +1,5 @@
 """The right side of a condition, such as ``>= 3`` or ``in "a|b"``."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ To add a kind, write its class, and add it to ``Condition`` and to a table of ke
 reports each ``match`` that lacks it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 from dataclasses import dataclass

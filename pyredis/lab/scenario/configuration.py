@@ -1,7 +1,5 @@
 """The configuration files of a scenario's servers: the lab's defaults, and address placeholders."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.lab.nodes.server import PORT

@@ -4,8 +4,6 @@ A condition about something that is missing never holds, even if it is negative.
 server that has no log does not satisfy ``log a lacks "error"``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol, assert_never
 

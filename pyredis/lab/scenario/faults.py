@@ -8,8 +8,6 @@ The ``heal`` that ends one network fault ends all partitions and delays. It ther
 those that overlap with it, including the ones that the scenario itself lists.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from random import Random

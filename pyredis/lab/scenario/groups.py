@@ -4,8 +4,6 @@ They use only standard commands, so they also work on real processes. A Sentinel
 down is skipped. One that is up but does not reply makes a condition fail.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple, Protocol

@@ -4,8 +4,6 @@ Each option has a function that reads its values, and returns the client with th
 raise ScenarioError.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

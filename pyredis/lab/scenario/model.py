@@ -4,8 +4,6 @@ Users write scenarios as text. The README of this package describes the language
 reads it. Campaigns build scenarios directly. ``render.py`` converts a scenario back to text.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

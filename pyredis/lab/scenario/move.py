@@ -4,8 +4,6 @@ The operator sends one command, and the nodes do the rest. Scenarios and ``pyred
 same procedure.
 """
 
-from __future__ import annotations
-
 from pyredis.lab.scenario.groups import GroupQueries
 from pyredis.lab.scenario.procedure import Procedure, ProcedureError
 from pyredis.protocol.client.replies import text

@@ -1,7 +1,5 @@
 """The parameters of the network that a scenario can set, such as ``network loss 2%``."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, assert_never
 

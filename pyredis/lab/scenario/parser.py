@@ -5,8 +5,6 @@ Each statement has a method here, or a function in ``settings.py``. ``actions/``
 validates names. ``render.py`` converts a scenario back to text.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ the same procedure runs in the simulator (``run/operator.py``) and on real proce
 (``testbed/actions.py``), and clients write and faults happen between any two of its commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """Conversion of scenarios back to text, for reports and for saving shrunk scenarios."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ The methods that take a word return it, or its value, if it is valid. Otherwise 
 ScenarioError with the file, the line, what was expected and what was found.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field

@@ -4,8 +4,6 @@ Each ``parse_`` function reads the words after the keyword, and adds the result 
 raises ScenarioError.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import replace

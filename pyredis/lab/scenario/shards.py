@@ -4,8 +4,6 @@ The conditions use only standard Redis commands, so they also work on real proce
 down is skipped. A node that is up but does not reply satisfies no condition.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from pyredis.lab.scenario.groups import Agreement, GroupQueries, agreement_of

@@ -11,8 +11,6 @@ is the command that asks for this:
 Scenarios and ``pyredis up`` run this same procedure.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from typing import Any, Final
 

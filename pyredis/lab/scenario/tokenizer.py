@@ -8,8 +8,6 @@ Words are separated by whitespace. ``"..."`` is one word, with Redis' escapes, a
 was expected and what was found; ``fail`` raises an exception.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final, NoReturn

@@ -4,8 +4,6 @@ Both are made when a Sentinel starts an election that no operator has asked for.
 from the time of its decision: a slow disk can keep that from becoming known for seconds.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final

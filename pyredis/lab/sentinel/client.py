@@ -5,8 +5,6 @@ connection is lost or the server refuses a write. Then it asks again. It does no
 role, so a Sentinel with an outdated view can send it to a former primary.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.lab.clients.connection import Connection, Pipeline

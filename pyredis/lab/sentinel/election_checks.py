@@ -4,8 +4,6 @@ Together they make an election safe: one vote for each Sentinel and a majority f
 one leader in an epoch, and so one primary. They hold under all faults and do not depend on time.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@
 ``liveness.py`` has the promise of ``addresses``: all Sentinels follow a primary that has moved.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -11,8 +11,6 @@ link long before the leader's SDOWN, even if only TILT or the leader's restart m
 ``best-copy`` looks at the histories, but it has to choose as Redis does if INFO shows none.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, Suspect

@@ -9,8 +9,6 @@ Only chance keeps two Sentinels from becoming candidates together, and a split v
 for every two elections that begin. Those of other groups count, because they use the same epochs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
 

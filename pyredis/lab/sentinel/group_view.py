@@ -4,8 +4,6 @@ A group has no fixed list of members: it consists of what its Sentinels have dis
 liveness checks apply to a part of it, such as the hosts without a recent fault. That is a *view*.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple

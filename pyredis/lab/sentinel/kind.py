@@ -1,7 +1,5 @@
 """The simulator's support for Sentinel; ``lab/run/kinds.py`` defines the interface."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from random import Random
 from typing import TYPE_CHECKING, Final

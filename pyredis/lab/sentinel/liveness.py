@@ -36,8 +36,6 @@ whose clock it has changed.
 The extension ``best-copy`` adds ``ha-data-wait`` to the last two bounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final

@@ -1,7 +1,5 @@
 """What Sentinel tells the story of a run; ``lab/run/narrator.py`` defines the interface."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, Final
 

@@ -6,8 +6,6 @@ in a power failure. As in a real process, a candidate's vote requests leave befo
 written. A vote leaves after the sync, so one that a power failure erases was never sent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 

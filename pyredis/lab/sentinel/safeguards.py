@@ -7,8 +7,6 @@ Each function here is a deliberately faulty replacement for one in the product; 
 says which. With any of them in place, the simulator's checks eventually report a violation.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The part of recording a story that is the same for simulated nodes and for real processes."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 SENTINEL WHY and CLUSTER WHY name the first one that is not met.
 """
 
-from __future__ import annotations
-
 import ast
 import textwrap
 from enum import Enum

@@ -20,8 +20,6 @@ limit, so that a long run with many steps stays cheap. An effect beyond that lim
 Source: the but-for test.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import replace

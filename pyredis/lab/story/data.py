@@ -6,8 +6,6 @@ all writes and the offset 0. All servers are sampled at the same instant, or a r
 to lag by the age of its sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final

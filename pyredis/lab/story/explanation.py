@@ -3,8 +3,6 @@
 The rule of ``summary.py`` holds here too: a sentence is a measurement, a decision or a cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

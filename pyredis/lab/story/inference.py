@@ -8,8 +8,6 @@
 These links give the order of a protocol's steps. Only ``counterfactual.py`` finds causes.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence

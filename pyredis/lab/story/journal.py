@@ -1,7 +1,5 @@
 """The event log of a run that is being recorded, and the translation of addresses to names."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING, Any, Final
 

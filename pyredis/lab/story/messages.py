@@ -5,8 +5,6 @@ message that says the same as the last one of its type between the same two host
 *heartbeats*, of which only the times are kept. Every other message becomes an event.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Any, Final, NamedTuple

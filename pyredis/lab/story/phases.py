@@ -14,8 +14,6 @@ themselves: the first unmet condition of the deciding node, and that for which a
 the client. Each has the time for which it held.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import groupby, pairwise
 from typing import TYPE_CHECKING, Final

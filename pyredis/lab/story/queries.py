@@ -1,7 +1,5 @@
 """Questions about a recorded story: the state at a time, and the events that led to another."""
 
-from __future__ import annotations
-
 from itertools import combinations
 
 from pyredis.lab.story.format import Event, Outage, Phase, Reason, State, Story

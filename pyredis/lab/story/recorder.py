@@ -11,8 +11,6 @@ node's previous decision in the same batch, or else the message or command that 
 a timer or a heartbeat began it, ``inference.py`` finds the cause.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial

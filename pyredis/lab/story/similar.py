@@ -4,8 +4,6 @@ Three Sentinels that suspect the same primary are one piece of news, and so are 
 an ``every`` statement. After a new step, the same decision is news again.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Final

@@ -10,8 +10,6 @@ The summary is a function of the story's other values, so whoever changes those 
 again. Each line has a ``kind``, by which pages and lessons select the lines that they show.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from typing import Final
 

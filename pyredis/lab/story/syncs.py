@@ -11,8 +11,6 @@ module observes what each process has decided:
 The facts in parentheses after a reason are measurements, so they hold even if the rule is wrong.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial

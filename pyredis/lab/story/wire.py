@@ -1,7 +1,5 @@
 """A trace as readable lines: whole messages in place of bytes, and names in place of IDs."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final

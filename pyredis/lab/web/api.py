@@ -22,8 +22,6 @@ waiting at ``until``: if the next experiment only adds later steps, it continues
 ``causes`` is repeated likewise, and gives the story again, with the causes that experiments found.
 """
 
-from __future__ import annotations
-
 import json
 import traceback
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ A change adds a line or replaces ``end``, so the user's comments and layout are 
 functions raise ScenarioError if the given text is invalid.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from itertools import count

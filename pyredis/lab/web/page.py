@@ -5,8 +5,6 @@ self-contained file: each module becomes a ``data:`` URL in an import map, so th
 from ``file://``, and its content security policy forbids all network requests.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import html

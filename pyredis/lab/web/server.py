@@ -13,8 +13,6 @@ machines, other users of this machine and other pages in the same browser out:
 * An Origin header must be the server's own.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 import socketserver

@@ -5,8 +5,6 @@ sender from a silent one. The connections take turns, which is about what TCP's 
 achieves: a bulk transfer delays a heartbeat on another connection by only one packet.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from pyredis.lab.world.world import US_PER_S, World

@@ -6,8 +6,6 @@ still while a server processes a batch of events, because virtual time does. A m
 group is the exception: it sees the time that its syncs take.
 """
 
-from __future__ import annotations
-
 from typing import Final, Protocol
 
 from pyredis.lab.world.world import US_PER_MS

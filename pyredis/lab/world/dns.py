@@ -9,8 +9,6 @@ All of these reach the host ``a``, as they would in a network with search domain
 A server that is reached by IPv6 sees the IPv6 address of its peer.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final

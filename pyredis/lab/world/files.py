@@ -1,7 +1,5 @@
 """The configuration files of a simulated host, on a disk whose syncs take time."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

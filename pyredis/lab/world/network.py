@@ -29,8 +29,6 @@ notice nothing until the host is back and answers their packets with a reset.
 is off. If the host is up and no program listens, the connection is refused at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import partial
 from itertools import product

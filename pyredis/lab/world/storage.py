@@ -6,8 +6,6 @@ are recorded, and applied when the child exits. Until then the files are unchang
 loses power or the processes are killed earlier, only a prefix of the operations is applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import deepcopy
 from typing import TYPE_CHECKING

@@ -14,8 +14,6 @@ The main kinds of record, and their fields:
     lost-write text           (at the end of the run)
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from hashlib import sha256

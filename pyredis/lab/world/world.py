@@ -18,8 +18,6 @@ Source: textbook discrete-event simulation; one seed for everything as in Founda
 TigerBeetle.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable
 from hashlib import sha256

@@ -5,8 +5,6 @@ print the same text again. That shows in two places: an RDB file has such an ele
 AROP takes its value as a double, whereas it parses all other elements as long doubles.
 """
 
-from __future__ import annotations
-
 import math
 import operator
 import re

@@ -4,8 +4,6 @@ number of elements; 0, or 1 and the index before the cursor
 for each element: index, tag, and then a string, a 64-bit integer or a double
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Mapping
 from itertools import islice

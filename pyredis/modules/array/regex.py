@@ -4,8 +4,6 @@ Redis uses the TRE library. The translation checks the syntax, with the error me
 spells out every literal byte, because the two libraries differ in what they treat as special.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final, NoReturn
 

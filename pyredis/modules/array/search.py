@@ -1,7 +1,5 @@
 """The predicates of ARGREP, and the limit on their cost."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import Final
 

@@ -6,8 +6,6 @@
 Slots are chosen in the same order as in Redis, so the same commands give the same tables.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Iterable, Iterator
 from typing import Any, Final, Self

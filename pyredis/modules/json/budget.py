@@ -13,8 +13,6 @@ on the same data always has the same result, and one that exceeds the limit chan
 Replicas and the AOF get one static path in each command (``editing.py``), which cannot exceed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final
 

@@ -4,8 +4,6 @@ An array of numbers may be a *typed array* (RFC 8746): a tag, and the numbers as
 The library cbor2 is not used, because it needs a compiler on Macs with an Intel processor.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 import sys

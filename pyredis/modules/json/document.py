@@ -1,7 +1,5 @@
 """A JSON document, the positions in it, and its data type record."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any, Final
 

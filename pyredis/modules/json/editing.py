@@ -5,8 +5,6 @@ command for each changed match, with a static path. So replicas and the AOF do n
 on the JSONPath library, nor on its version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from typing import Any, Final
 

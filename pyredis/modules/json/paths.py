@@ -4,8 +4,6 @@ Such a *static* path, like ``$.users[0]["first name"]``, selects at most one val
 library. A legacy path is translated to JSONPath: ``.`` is ``$``; ``.a`` and ``a`` are ``$.a``.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from json import loads

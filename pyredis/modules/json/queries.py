@@ -4,8 +4,6 @@ python-jsonpath parses them, with its own extensions of the syntax off and those
 ``selectors.py`` evaluates the result.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 from json import dumps

@@ -1,7 +1,5 @@
 """The JSON commands that only read."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 

@@ -8,8 +8,6 @@ them. The library's own evaluator cannot be limited, and is several times slower
 which like the engine in Redis runs in linear time, whereas ``re`` can backtrack for hours.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from functools import lru_cache
 from typing import Any, Final, NamedTuple

@@ -4,8 +4,6 @@ Integers and floats stay distinct (``2`` and ``2.0``), and objects keep the orde
 An integer that does not fit in 64 bits becomes a float.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import struct

@@ -1,7 +1,5 @@
 """The JSON commands that change a document. ``editing.py`` has their common steps."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections import Counter

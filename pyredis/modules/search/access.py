@@ -9,8 +9,6 @@ pattern and the counts of FT.INFO depend on all documents, and so reveal what th
 Source: redis.io, "ACL", on the category ``search``.
 """
 
-from __future__ import annotations
-
 from pyredis.engine.sessions.session import Block
 from pyredis.modules.search.catalog import catalog_of
 from pyredis.modules.search.index import Index

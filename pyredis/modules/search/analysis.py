@@ -14,8 +14,6 @@ Sources: Manning, Raghavan and Schütze, section 2.2; Porter, "Snowball: A langu
 algorithms" (2001); redis.io, "Tokenization" and "Stop words".
 """
 
-from __future__ import annotations
-
 import re
 import string
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Reading the arguments of the FT.* commands, which are long sequences of keywords and values."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in

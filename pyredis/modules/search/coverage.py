@@ -1,7 +1,5 @@
 """Finding the indexes that cover a key, without testing each of them."""
 
-from __future__ import annotations
-
 from pyredis.modules.search.live_index import LiveIndex
 
 

@@ -4,8 +4,6 @@ A field of a hash has one value, a string. A path into a JSON document may selec
 values, and each element of a selected array is a value of its own.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum, auto
 from typing import Final

@@ -5,8 +5,6 @@ renews the document's row in the table. As in Redis, one value that does not fit
 whole document out of the index; the write itself succeeds.
 """
 
-from __future__ import annotations
-
 import marshal
 from collections.abc import Callable, Generator, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The libraries of the extra ``search``. Each is imported when an index or a query needs it."""
 
-from __future__ import annotations
-
 from typing import Any, Final
 
 from pyredis.base.starting import load

@@ -10,8 +10,6 @@ cannot make two servers differ.
 large value a million times in a moment. So the values that it collects have a total size limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import inf
 from typing import Any, Final

@@ -14,8 +14,6 @@ The refresh of a large document is done in pieces (``work.py``). The index is *c
 refresh is unfinished, the backlog is empty and no such time has passed.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from itertools import chain

@@ -18,8 +18,6 @@ The encoding has no place for SVS-VAMANA, which it has as FLAT, nor for paramete
 The parameters of such a field are also saved in an aux field of the file, which Redis ignores.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

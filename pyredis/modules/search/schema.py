@@ -6,8 +6,6 @@ A definition is immutable, and is all that is saved of an index: the rest follow
 Source: redis.io, "FT.CREATE" and "Field and type options".
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 from functools import cached_property

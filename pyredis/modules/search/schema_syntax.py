@@ -6,8 +6,6 @@ The syntax is ambiguous: in ``title TEXT weight NUMERIC``, the second field read
 the first. Such a field can only be the first of its command, so a definition may need FT.ALTER too.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

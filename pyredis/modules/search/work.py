@@ -5,8 +5,6 @@ wherever it can pause. During a pause, other documents may be added and removed,
 So the clock decides only when a document is indexed, and never what a query finds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Final

@@ -7,8 +7,6 @@ There is no room for unmerged nodes, so buffered values are saved as nodes of we
 depends only on the nodes of both kinds together, so a loaded copy changes as the original does.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 import sys

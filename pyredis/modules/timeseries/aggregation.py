@@ -3,8 +3,6 @@
 NaN marks a missing measurement. Only ``countnan`` and ``countall`` count such samples.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import reduce
 from itertools import filterfalse, pairwise

@@ -14,8 +14,6 @@ that it could not write, and writes all from there on when the two keys meet aga
 Compaction depends only on the data. Replicas therefore repeat it, and are sent only the request.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import NamedTuple
 

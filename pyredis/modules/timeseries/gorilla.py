@@ -10,8 +10,6 @@ every number begins with its lowest bit:
                 1 1, leading zeros (5 bits), length - 1 (6 bits), block
 """
 
-from __future__ import annotations
-
 from array import array
 from typing import Final
 

@@ -4,8 +4,6 @@ The index is built by a database's first query, so loading a file, FLUSHDB and S
 here. From then on the database reports the keys that it stores and removes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from itertools import chain
 from typing import Final, NamedTuple

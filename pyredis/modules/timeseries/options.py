@@ -4,8 +4,6 @@ As in Redis, options may come in any order, the first occurrence of one counts, 
 are skipped. After LABELS, a word is the name of a label unless it is that of an option.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Mapping, Sequence
 from math import isinf, nan
 from types import MappingProxyType

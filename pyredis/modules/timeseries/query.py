@@ -1,7 +1,5 @@
 """Range queries: select the samples of a series, filter them, and aggregate them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Final, NamedTuple

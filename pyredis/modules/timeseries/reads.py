@@ -1,7 +1,5 @@
 """The TS.* commands that read series, by key or by label."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from math import isnan
 from typing import Final

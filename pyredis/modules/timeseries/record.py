@@ -17,8 +17,6 @@ not take long. A compressed series then has both options, of which Redis obeys *
 Unlike Redis, DUMP includes the rules and the source, so that they survive a migration.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 from copy import copy

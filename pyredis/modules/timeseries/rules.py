@@ -1,7 +1,5 @@
 """A compaction rule, and the running state of its open bucket."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from copy import copy
 from dataclasses import dataclass, field

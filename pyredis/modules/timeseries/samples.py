@@ -8,8 +8,6 @@ here with operations on whole arrays: timestamps are replaced by their differenc
 grouped by their position within a number (the *shuffle* filter of HDF5), and zlib does the rest.
 """
 
-from __future__ import annotations
-
 import zlib
 from array import array
 from bisect import bisect_left, bisect_right

@@ -6,8 +6,6 @@ other**. Nothing has to be cleaned up when a key disappears, a copy under anothe
 rules, and a rule works again once both keys have been loaded or moved, in any order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from math import isinf, isnan
 from operator import add

@@ -1,7 +1,5 @@
 """Running totals of consecutive samples, from which every aggregator can be computed in O(1)."""
 
-from __future__ import annotations
-
 import struct
 import sys
 from dataclasses import dataclass

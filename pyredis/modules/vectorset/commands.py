@@ -1,7 +1,5 @@
 """The V* commands."""
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Sequence
 from functools import partial

@@ -11,8 +11,6 @@
 This writes format 0, for which Redis finds the farthest neighbors itself.
 """
 
-from __future__ import annotations
-
 import math
 import struct
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ stack, so its depth needs no limit. Values are converted loosely, as in JavaScri
 not match if its attributes are not a JSON object, or lack a field that the expression names.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import operator

@@ -12,8 +12,6 @@ Building the graph takes hundreds of distances for each node. They are therefore
 other by ID, because values must not contain reference cycles.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import lru_cache
 from hashlib import shake_128

@@ -5,8 +5,6 @@ floats, one operation at a time, and sums are formed in Redis' order: ``cumsum``
 right, whereas ``sum`` and ``dot`` choose an order of their own.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from array import array

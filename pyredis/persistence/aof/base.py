@@ -1,7 +1,5 @@
 """Writing the base file of the AOF: a snapshot of the dataset, in RDB format or as commands."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from typing import TYPE_CHECKING

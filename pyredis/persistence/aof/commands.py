@@ -6,8 +6,6 @@ can load the other's files. The cost is about 2 microseconds per string and 1 pe
 done.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 

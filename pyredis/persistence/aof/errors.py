@@ -16,8 +16,6 @@ The log messages match Redis'. Differs from Redis: a failed fsync triggers a rew
 replies of a failed batch are not sent.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 from typing import TYPE_CHECKING, Final

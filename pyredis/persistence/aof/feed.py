@@ -20,8 +20,6 @@ Differs from Redis: data already written is fsynced even while further writes fa
 background fsync, Redis postpones the write but not the replies, so a crash of its process loses it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from typing import TYPE_CHECKING, Final

@@ -12,8 +12,6 @@ Before version 7, Redis kept a single AOF file next to the RDB file. If such a f
 becomes the first base file.
 """
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

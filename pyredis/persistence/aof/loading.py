@@ -21,8 +21,6 @@ one behind. With ``startup-guard``, what is cut off is kept in a file: one damag
 makes all later commands look like an incomplete one.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Generator, Iterator
 from typing import TYPE_CHECKING, Final

@@ -15,8 +15,6 @@ The work is done by ``files.py`` (files and manifest), ``feed.py`` (appending), 
 Modeled on Redis 7's ``aof.c``. The log messages match Redis'.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, Literal

@@ -21,8 +21,6 @@ afterwards. Redis also ignores history files when assigning sequence numbers, so
 incremental file can get the name of an old one that is still to be deleted.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 from collections.abc import Iterator

@@ -11,8 +11,6 @@ stay comparable across restarts, but allow no partial resync: the file may end a
 before its annotation.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

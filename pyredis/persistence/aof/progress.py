@@ -7,8 +7,6 @@ Both boundaries are measured in two ways. Sizes of the incremental file, in byte
 fsync is needed. Replication offsets tell WAITAOF whether a client's last write is on disk.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 

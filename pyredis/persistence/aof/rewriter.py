@@ -23,8 +23,6 @@ failed fsync. In the last case a later fsync can succeed and still leave a gap i
 a new base file is complete.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """What INFO and LATENCY report about the writes to the AOF."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -18,8 +18,6 @@ Parsing costs one or two microseconds per item. The server loads through the hot
 and uses this parser for the rest (``loading.py``).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Final, Literal, NamedTuple
 

@@ -4,8 +4,6 @@ With ``aof-timestamp-enabled``, the first command of each second follows an anno
 time, such as ``#TS:1700000000``. Loading skips annotations.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -5,8 +5,6 @@ checksum verified, ``Dataset.install`` swaps those dicts into the databases with
 earlier failure leaves the existing data intact.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import islice
 from typing import TYPE_CHECKING, Final

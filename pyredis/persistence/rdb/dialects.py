@@ -11,8 +11,6 @@ unsupported content is rejected with an error that names it and its key. It is n
 misread as another type.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 

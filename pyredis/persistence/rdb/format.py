@@ -14,8 +14,6 @@ appear between these and their key (KeyDB puts an aux field there).
 ``writer`` produces such files, and ``reader`` parses them into the events defined below.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.data.codec.encoding import Encoder, Unsupported

@@ -4,8 +4,6 @@ A payload consists of a value's RDB type and body, the RDB version (2 bytes, lit
 CRC64 of all preceding bytes.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.codec.codes import VERSION_DEFAULT, version_of

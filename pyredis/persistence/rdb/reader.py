@@ -12,8 +12,6 @@ packed (``data/datatypes/packed.py``), which takes only a validation, whether we
 them. Whatever the loop cannot validate, it passes to the type's decoder, the only source of errors.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from itertools import islice
 from struct import Struct

@@ -12,8 +12,6 @@ sanitize-dump-payload (``strict`` here), and is otherwise corrected. In a block 
 converted to a hash table, a duplicate is always an error.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 

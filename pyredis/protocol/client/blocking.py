@@ -9,8 +9,6 @@
 authentication and reply parsing. Neither reconnects, retries or follows cluster redirections.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """Parsers for replies that consist of named fields, such as those of INFO and SENTINEL MASTER."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Final

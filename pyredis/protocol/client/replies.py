@@ -10,8 +10,6 @@ Input may be split at any byte. ``show`` formats a reply on one line for display
 converts it to plain text for comparisons.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any, Final
 

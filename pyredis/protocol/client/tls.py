@@ -1,7 +1,5 @@
 """TLS for the blocking client, which imports this module only for a target that needs it."""
 
-from __future__ import annotations
-
 import functools
 import ssl
 from typing import TYPE_CHECKING, Final

@@ -5,8 +5,6 @@ This index has what a server must know without importing a family: enough to rec
 and its values in a file, to apply ACL rules, and to answer MODULE LIST.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final, NamedTuple
 

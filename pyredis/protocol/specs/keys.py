@@ -23,8 +23,6 @@ flag ``no_mandatory_keys``.
 Source: redis.io, "Command key specifications". Everything is linear in the number of arguments.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -15,8 +15,6 @@ is a minimum. A *container* (CONFIG, CLIENT) has subcommands, which are written 
 (``"CONFIG GET"``) and named ``config|get`` in replies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache

@@ -8,8 +8,6 @@ Only whole commands and subcommands are hidden, not options. The primary's strea
 still use every command, so the setting never makes data unreadable.
 """
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Final, Literal, NamedTuple
 

@@ -6,8 +6,6 @@ stay hidden even if the command failed early or parsed them as something else. F
 request, redaction errs on the side of hiding too much.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING
 

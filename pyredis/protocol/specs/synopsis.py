@@ -20,8 +20,6 @@ and the tree is derived by these rules:
 ``plain`` strips the annotations of rules 4 and 5. Argument names are those of Redis 8.8.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

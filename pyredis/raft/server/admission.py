@@ -5,8 +5,6 @@ other commands are for the leader, whose reply waits for a majority. The local o
 that a new command is safe without a change here.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.engine.gates import LOADING, POSTPONED, flags_of, requests_of

@@ -7,8 +7,6 @@ has a new ID, with which it refuses the members of the old one.
 Membership never changes while a group serves. ``etcdutl snapshot restore`` has the same design.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from dataclasses import dataclass

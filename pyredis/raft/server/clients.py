@@ -10,8 +10,6 @@ the connection, because Sentinel closes the clients of a former primary. So a cl
 sending refused commands is closed in the end, once all that it has sent has been answered.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.replication.role import UNBLOCKED

@@ -1,7 +1,5 @@
 """The command table of a member: a data node's, with RAFT, SENTINEL and some changes."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterable

@@ -8,8 +8,6 @@ A follower's data is the result of committed entries. A leader's is ahead of the
 command before it logs it. If it is deposed in that state, it builds its data anew.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Address

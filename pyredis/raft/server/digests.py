@@ -5,8 +5,6 @@ leader therefore logs ``RAFT CHECK id`` like a write, and each member hashes its
 to that command. A child process does the hashing, which can outlast an election timeout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from hashlib import sha256
 from typing import TYPE_CHECKING, Final

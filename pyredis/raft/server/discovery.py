@@ -3,8 +3,6 @@
 Every member answers as if it were a Sentinel that monitors the leader.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 

@@ -17,8 +17,6 @@ or runs it on the followers, would take one member after another out of the grou
 from Lua's hook, which does not run inside a function of C, such as ``string.gsub``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

@@ -22,8 +22,6 @@ has that address by then, it refuses the HELLO. A stranger would learn the passw
 password and without TLS a member uses only the name, and keeps all its connections open instead.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 

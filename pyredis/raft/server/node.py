@@ -1,7 +1,5 @@
 """A member of a Raft group as a kind of server: a data node with the Raft component."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final

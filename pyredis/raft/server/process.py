@@ -1,7 +1,5 @@
 """A member of a Raft group as a process: its address, the lock on its folder, and its threads."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -4,8 +4,6 @@ The snapshot is needed only at a start or for another member, when it may be too
 verifies its checksum, and the member reads it from time to time for that alone (*scrubbing*).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 from typing import TYPE_CHECKING, Final

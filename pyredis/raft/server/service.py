@@ -13,8 +13,6 @@ outcome is unknown (``clients.py``).
 Running first and logging the effects is the design of Amazon MemoryDB (Taleb and others, 2024).
 """
 
-from __future__ import annotations
-
 from itertools import count
 from typing import TYPE_CHECKING, Final
 

@@ -4,8 +4,6 @@ To clients and tools, the leader is a primary and the followers are its replicas
 a replication offset, they get an index of the log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import Enum, auto
 from typing import TYPE_CHECKING

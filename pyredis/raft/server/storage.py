@@ -13,8 +13,6 @@ snapshot to the next, so a crash cannot leave a log and a snapshot that disagree
 also has the lineage of the snapshot (``extensions/forks.py``).
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import re

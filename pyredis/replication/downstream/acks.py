@@ -8,8 +8,6 @@ offsets, and counts the replicas whose last acknowledgement is recent.
 Model: Redis' ``replicationCountAcksByOffset`` and ``refreshGoodSlavesCount``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.gates import GateOrder, too_few_replicas

@@ -6,8 +6,6 @@ data. The replication stream starts only after the replica's first acknowledgeme
 that the replica has seen the end marker.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.replication.attached_replica import AttachedReplica

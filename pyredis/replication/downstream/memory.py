@@ -4,8 +4,6 @@ The replicas' buffers do not count towards ``maxmemory``. Each eviction adds a D
 counting them could make one eviction cause the next.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:

@@ -1,7 +1,5 @@
 """The log messages that tell an operator why a replica gets no partial resync."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.replication.history import Refusal, ReplicationHistory

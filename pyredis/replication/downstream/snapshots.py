@@ -11,8 +11,6 @@ delayed by ``repl-diskless-sync-delay`` seconds, in which more replicas can arri
 Model: Redis' ``startBgsaveForReplication``, ``updateSlavesWaitingBgsave`` and ``sendBulkToSlave``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.persistence.saver import ALL

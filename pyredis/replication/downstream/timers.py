@@ -7,8 +7,6 @@ to the stream every ``repl-ping-replica-period`` seconds.
 Model: Redis' ``replicationCron``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.limits import check_output

@@ -12,8 +12,6 @@ reach the replica or to log in there. The exchange replaces the answer to PSYNC:
     REPLCONF snapshot ""            -->     loads the snapshot, and closes the connection
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final
 
 from pyredis.replication.downstream.diskless import CHUNK_BYTES, STREAM_TITLE

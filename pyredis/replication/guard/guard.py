@@ -25,8 +25,6 @@ Redis cannot say where its keys are from. In case 2 it is only refused, until ``
 start. INFO shows ``holding`` then too, upon which Sentinel's ``best-copy`` promotes it.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.base.timers import NEVER

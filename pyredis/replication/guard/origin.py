@@ -1,7 +1,5 @@
 """The guard on a replica: where its data is from, and whether it is worth giving back."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.replication.guard.give_back import GIVES_BACK, GIVES_NOTHING, HAS_YOUR_KEYS

@@ -5,8 +5,6 @@ is a version in JSON, and the last whole one counts. Appending needs no blocking
 the file does, so a slow disk cannot delay a failover.
 """
 
-from __future__ import annotations
-
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 

@@ -4,8 +4,6 @@ If a primary accepts writes before its replica returns, each of them has data th
 Only one dataset can go on (``guard.py``), and no rule could merge two lists or counters rightly.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 

@@ -8,8 +8,6 @@ Afterwards the primary continues the snapshot's history under a new ID, as if it
 snapshot itself before the restart. So the replica needs only a partial resync.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pyredis.protocol.resp import NO_REPLY, Error, Reply, Simple

@@ -5,8 +5,6 @@ called sees the same snapshot. The server learns of its end from ``poll``, as wi
 (The lab's ``SimChildren`` also gives a job a duration, so that faults can interrupt it.)
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from io import BytesIO
 

@@ -19,8 +19,6 @@ full disk.
 A sync started by ``sync_in_background`` completes when the simulation calls ``finish_syncs``.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import zlib

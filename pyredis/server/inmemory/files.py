@@ -5,8 +5,6 @@ over the old file, and sync the directory. If a step were missing, a power cut c
 old configuration or leave half of the new one, and a Sentinel would forget its votes.
 """
 
-from __future__ import annotations
-
 from pyredis.server.inmemory.disk import SimDisk
 
 

@@ -4,8 +4,6 @@ prometheus_client formats the samples. Its own HTTP server is not used, because 
 for each connection: the samples must be read between batches, and the server forks.
 """
 
-from __future__ import annotations
-
 import asyncio
 import re
 from collections.abc import Callable, Iterable

@@ -4,8 +4,6 @@ redis_exporter cannot report these: it sees only the state at each scrape, and a
 ends between two scrapes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, field

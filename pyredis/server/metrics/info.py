@@ -3,8 +3,6 @@
 Dashboards and alert rules that were written for the exporter therefore work without it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 

@@ -1,7 +1,5 @@
 """The values that a scrape returns."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A server may listen on a TCP port, a TLS port and a Unix socket. CONFIG SET can 
 and can replace the certificates. Neither affects the clients that are connected already.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

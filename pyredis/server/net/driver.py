@@ -10,8 +10,6 @@ Each connection is a ``Link`` (``link.py``).
 reported with ``Accepted``.
 """
 
-from __future__ import annotations
-
 import asyncio
 import ssl
 from collections import deque

@@ -12,8 +12,6 @@ With TLS, OpenSSL works on memory buffers between the socket and the state machi
 ``Connected`` is delivered after the handshake.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import socket

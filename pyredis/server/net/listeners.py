@@ -1,7 +1,5 @@
 """Opens listening sockets: TCP or TLS on several addresses, and Unix sockets."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -6,8 +6,6 @@ read all input, run its timers, write the AOF once, and then send all replies, a
 does.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from math import inf

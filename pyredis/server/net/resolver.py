@@ -5,8 +5,6 @@ occupy all of them, and the process waits for them when it exits. Here each look
 thread, and concurrent requests for one name share a lookup.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

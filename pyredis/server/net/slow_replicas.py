@@ -8,8 +8,6 @@ Waiting helps only if the clients add to that output. So the server does not wai
 writes, nor for a snapshot. Nor does it wait for a replica that has stopped reading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

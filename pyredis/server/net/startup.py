@@ -3,8 +3,6 @@
 The server is already listening: clients get LOADING, and tools can follow the progress in INFO.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 from collections.abc import Callable

@@ -4,8 +4,6 @@ As in Redis, no connection reads a file. So an operator can replace the files on
 and then have them loaded.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import ssl

@@ -15,8 +15,6 @@ once the server has closed its end.
 the server closes would stay open until the child exits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import os

@@ -7,8 +7,6 @@ Each background fsync runs in its own short-lived thread, typically one per seco
 a duplicate of the descriptor, so the file may be closed meanwhile.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -1,7 +1,5 @@
 """The ``Host`` implementation for a real process: resource use, connections, restarts."""
 
-from __future__ import annotations
-
 import contextlib
 import faulthandler
 import mmap

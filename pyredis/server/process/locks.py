@@ -8,8 +8,6 @@ its process; the file may stay.
 Differs from Redis, which has no such locks. ``startup-guard no`` ignores those of other servers.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from typing import TYPE_CHECKING

@@ -13,8 +13,6 @@ The log goes to standard output or to ``logfile``, and optionally to syslog as w
 reopened for each line, so it can be rotated at any time.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The server must be able to replace redis-server in init scripts, systemd units a
 the messages that these look for are the same as in Redis.
 """
 
-from __future__ import annotations
-
 import contextlib
 import faulthandler
 import os

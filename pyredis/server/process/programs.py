@@ -3,8 +3,6 @@
 Running programs are polled ten times a second, so the server never blocks on one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import subprocess
 from collections.abc import Callable, Sequence

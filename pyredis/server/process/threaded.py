@@ -9,8 +9,6 @@ A thread cannot be killed. ``kill`` makes the job's next progress report raise a
 waits for that. As with a killed process, the job then cannot rename a file over a newer one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

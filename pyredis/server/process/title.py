@@ -1,7 +1,5 @@
 """The process title that ``ps`` shows for the server, such as ``pyredis-server *:6379``."""
 
-from __future__ import annotations
-
 import re
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ It runs the unchanged server, and attaches a ``Probe``. Imports take most of the
 needs to start, so each node imports only its own kind of server, as in ``pyredis/__main__.py``.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

@@ -9,8 +9,6 @@ All methods are thread-safe. Each message is a line of JSON:
                       the peers whose links are to be cut now
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import re

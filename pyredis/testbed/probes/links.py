@@ -9,8 +9,6 @@ lost: what has waited arrives in order once the route is open, unless the link w
 Clients are not affected, and neither is MIGRATE, which connects as a client.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import deque

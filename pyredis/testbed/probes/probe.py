@@ -6,8 +6,6 @@ state, and its answers to WHY. The hub sends the names of the nodes and the faul
 The probe adds nothing to the path of a client's request.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

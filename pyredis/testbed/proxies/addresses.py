@@ -14,8 +14,6 @@ Scenarios are written for the simulator, where a server is ``a:6379``, or ``10.0
 cluster. ``as_simulated`` rewrites replies to these addresses, so the same conditions work in both.
 """
 
-from __future__ import annotations
-
 import re
 import socket
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ All traffic between two hosts goes through a proxy (``proxy.py``). The simulator
 computes delay, loss and rate. There is no delay unless the scenario asks for one.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -9,8 +9,6 @@ from a real partition: a new connection is accepted, and then receives no data. 
 closes it before the route opens, what it has sent is dropped.
 """
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import struct

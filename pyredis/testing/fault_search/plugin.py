@@ -405,7 +405,7 @@ def _failure_of_strict(item: pytest.Item, findings: Findings, attempt: Attempt |
 
 def _how_to_repeat(item: pytest.Item, attempt: Attempt) -> str:
     assert attempt.run.hit is not None
-    path = getattr(item, "path", None) or item.location[0]  # pytest 6 has no path
+    path: str | os.PathLike[str] = item.path
     with contextlib.suppress(ValueError):  # on Windows, it may be on another drive
         path = os.path.relpath(path, item.config.invocation_params.dir)
     test = shlex.quote(f"{path}::{item.nodeid.partition('::')[2]}")
@@ -421,8 +421,7 @@ def _report_only_run(
     """Tear down the fixtures of wider scope that end with a test, and report its run."""
     item.ihook.pytest_runtest_logstart(nodeid=item.nodeid, location=item.location)
     reports = sorted(attempt.reports, key=lambda report: report.when != "setup")
-    arguments: Any = (item, nextitem) if pytest.__version__.startswith("6.") else (nextitem,)
-    tear_down = partial(item.session._setupstate.teardown_exact, *arguments)
+    tear_down = partial(item.session._setupstate.teardown_exact, nextitem)
     call = CallInfo.from_call(tear_down, "teardown", (KeyboardInterrupt, pytest.exit.Exception))
     if call.excinfo is not None:
         reports[-1] = reports[-1].from_item_and_call(item, call)

@@ -570,7 +570,7 @@ def _close_with_loop(client: Any) -> None:
             yield
         finally:
             guards.clear()
-            await (getattr(client, "aclose", None) or client.close)()  # redis-py 4 has no aclose
+            await client.aclose()
 
     async def guard_and_initialize(*args: Any, **kwargs: Any) -> Any:
         if not guards:

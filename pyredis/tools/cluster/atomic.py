@@ -6,8 +6,6 @@ gave up first, it would accept writes again while the target could still take th
 writes would be lost.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import sys

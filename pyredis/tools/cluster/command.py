@@ -1,7 +1,5 @@
 """The command line of ``pyredis cluster``."""
 
-from __future__ import annotations
-
 import argparse
 from typing import Final
 

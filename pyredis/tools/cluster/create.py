@@ -5,8 +5,6 @@ command completes an interrupted creation, and changes nothing in a finished clu
 that cluster have lost their files, it adds them again as replicas.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing

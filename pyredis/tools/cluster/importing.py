@@ -4,8 +4,6 @@ The server sends them itself, with MIGRATE, so it must be able to reach the prim
 key only after the primary has accepted it, so the same command completes an interrupted move.
 """
 
-from __future__ import annotations
-
 from contextlib import closing
 
 from pyredis.protocol.client.blocking import Client, Target

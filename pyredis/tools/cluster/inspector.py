@@ -3,8 +3,6 @@
 It works with both pyredis and Redis nodes.
 """
 
-from __future__ import annotations
-
 import contextlib
 from typing import Final
 

@@ -1,7 +1,5 @@
 """What the commands that change a cluster share: reaching a new node, and waiting."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Callable, Sequence

@@ -3,8 +3,6 @@
 Every step is skipped if it has been done, so the same command completes an interrupted one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container
 from contextlib import closing
 

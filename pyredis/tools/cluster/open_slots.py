@@ -20,8 +20,6 @@ An unreachable node may also hold keys of the slot. If it is the owner, or the t
 names, nothing is done: its keys would be lost, or clients would create them again elsewhere.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:

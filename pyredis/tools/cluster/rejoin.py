@@ -4,8 +4,6 @@ The other nodes still list it under its host name. It starts with that ID, so no
 forgotten or introduced, and as a replica, so that it copies its shard's data and erases none.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, Line

@@ -4,8 +4,6 @@ The source deletes the keys that have moved, and so do its replicas. If the targ
 a replica without those keys replaces it, they are lost, however old they are.
 """
 
-from __future__ import annotations
-
 import time
 from typing import TYPE_CHECKING, Final, NoReturn
 

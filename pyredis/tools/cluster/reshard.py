@@ -8,8 +8,6 @@ still use all slots. The next run deals with that first, and skips the slots tha
 their target.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import time

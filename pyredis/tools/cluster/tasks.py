@@ -5,8 +5,6 @@ target starts again, without a limit, and the source keeps its failed task for t
 Neither task ends until an attempt succeeds or somebody cancels it.
 """
 
-from __future__ import annotations
-
 from typing import Final, NamedTuple
 
 from pyredis.cluster.model import slots

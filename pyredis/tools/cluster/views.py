@@ -5,8 +5,6 @@ other nodes' lines about it: only that line shows its importing and migrating sl
 the slots that the node actually serves.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Container
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A replica is elected by a majority of all primaries with slots, the failed one i
 reach those voters on the cluster bus, and they must reach it. Every node is asked for its view.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyredis.base.quorum import majority

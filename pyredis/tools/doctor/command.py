@@ -1,7 +1,5 @@
 """The options and the report of ``pyredis doctor``."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

@@ -4,8 +4,6 @@ After a failover every other node becomes a replica of the new primary, the old 
 settings for that have never been used, so a mistake in them shows only then.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """What the doctor knows about a server, and what it reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -3,8 +3,6 @@
 Each has the name under which ``pyredis lab lesson pitfall/NAME`` shows it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyredis.replication.guard.guard import EXPLANATIONS

@@ -5,8 +5,6 @@ own, and whether that one can then lead all others. Followers exchange nothing w
 leader, so a fault between two of them shows only in an election. RAFT PING tries those routes.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from itertools import permutations

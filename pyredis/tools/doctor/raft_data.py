@@ -1,7 +1,5 @@
 """Whether the members of a Raft group have the same data; see ``raft/server/digests.py``."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from typing import Final

@@ -4,8 +4,6 @@ Every Sentinel acts on its own view. A failover needs one that gets enough votes
 that it may promote, and has the rights to reconfigure the nodes.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Generator, Iterator
 from typing import Final

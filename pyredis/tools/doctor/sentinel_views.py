@@ -4,8 +4,6 @@ A data node names its primary and its replicas in INFO. It does not know its Sen
 publish their addresses on it every two seconds, and each Sentinel lists the members that it knows.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final, NamedTuple
 

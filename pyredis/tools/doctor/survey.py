@@ -1,7 +1,5 @@
 """The doctor's connections: it logs in to each server once, and keeps what the server says."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import socket

@@ -4,8 +4,6 @@ This module does no I/O. Lines are counted as in redis-check-aof: only protocol 
 line breaks inside values, and the first line of each file is 1.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 

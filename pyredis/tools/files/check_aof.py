@@ -13,8 +13,6 @@ The lines that scripts look for, the prompts, and the exit status (0: valid or r
 those of redis-check-aof.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import sys

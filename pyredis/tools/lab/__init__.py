@@ -18,8 +18,6 @@
 The exit status is 0 on success, 1 if a run failed, and 2 for invalid arguments or files.
 """
 
-from __future__ import annotations
-
 import argparse
 import atexit
 import gc

@@ -1,7 +1,5 @@
 """``pyredis lab grade --autograder`` and ``--specify``: what a lecturer prepares for a course."""
 
-from __future__ import annotations
-
 import argparse
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """``pyredis lab grade --seeds``: chosen runs of a client or an algorithm, without marks."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 from collections.abc import Callable, Sequence

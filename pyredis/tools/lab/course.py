@@ -1,7 +1,5 @@
 """``pyredis lab lesson``: open a lesson or a pitfall in a browser, or print it."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import webbrowser

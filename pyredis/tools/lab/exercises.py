@@ -4,8 +4,6 @@ The modes of ``grade`` are in ``marking.py``, ``chosen_runs.py`` and ``authoring
 grader are imported only when they are needed, so that the lab's other commands start quickly.
 """
 
-from __future__ import annotations
-
 import argparse
 import shlex
 from collections.abc import Iterator

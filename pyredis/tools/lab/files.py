@@ -1,7 +1,5 @@
 """Reading and writing the files that a command line of ``pyredis lab`` names."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator, Sequence

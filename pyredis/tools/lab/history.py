@@ -1,7 +1,5 @@
 """``pyredis lab history``: check a history of operations, from the lab or from anywhere else."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """``pyredis lab hunt``: the search for a run that fails, and for the smallest such scenario."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import webbrowser

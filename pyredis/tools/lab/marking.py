@@ -1,7 +1,5 @@
 """``pyredis lab grade``: the marks of one file or of a class, on the terminal and in files."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

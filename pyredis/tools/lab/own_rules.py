@@ -1,7 +1,5 @@
 """``pyredis lab run --with``: a student's functions in place of the built-in rules."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager

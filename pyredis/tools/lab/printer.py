@@ -1,7 +1,5 @@
 """A lesson or pitfall as text, with the results of its runs and the answers to its questions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from string import ascii_lowercase

@@ -1,7 +1,5 @@
 """``pyredis lab run`` and ``explain``: one scenario, and what happened in it."""
 
-from __future__ import annotations
-
 import argparse
 import re
 import shlex

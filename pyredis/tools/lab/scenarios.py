@@ -1,7 +1,5 @@
 """``pyredis lab list``, ``new`` and ``compare``: finding and varying scenarios."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import sys

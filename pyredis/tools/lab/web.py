@@ -1,7 +1,5 @@
 """``pyredis lab serve`` and ``site``: the sandbox and the course, with CPython or Pyodide."""
 
-from __future__ import annotations
-
 import argparse
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """``--scan`` lists keys, ``--pipe`` sends a stream of commands, and ``--rdb`` saves a snapshot."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterator
 from typing import BinaryIO, Final

@@ -4,8 +4,6 @@ The effects and the exit status are those of redis-cli. Of its output, there is 
 look for: the lines that begin with ``[OK]``, and the replies of ``call``.
 """
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -12,8 +12,6 @@ It has the most used options of redis-cli, and the same output: at a terminal wi
 in a pipe without.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import os

@@ -1,7 +1,5 @@
 """The interactive prompt, on prompt_toolkit: history, completion with Tab, and argument hints."""
 
-from __future__ import annotations
-
 import contextlib
 import functools
 import os

@@ -10,8 +10,6 @@ and nested lists are indented.
 *Raw* output is for pipes: only the values, one per line. CSV and JSON have a line for each reply.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The connection of ``pyredis cli``, and the state that it restores after reconnecting."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import re

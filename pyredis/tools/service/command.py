@@ -1,7 +1,5 @@
 """The command line of ``pyredis service``, with ``start`` and the probes."""
 
-from __future__ import annotations
-
 import argparse
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Writes the configuration for a server's role, and a cluster node's lost ``nodes.conf``."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

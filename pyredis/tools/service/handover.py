@@ -1,7 +1,5 @@
 """Lets a node of a Sentinel group stop without losing a write."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import time

@@ -4,8 +4,6 @@ The Sentinels compare the replicas (``replication/copies.py``), but take a prima
 it is. So that node first compares its files with the replicas, within the same bounded wait.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterable, Mapping, Sequence

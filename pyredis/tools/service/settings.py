@@ -1,7 +1,5 @@
 """The description of a server in its environment, and how it reaches the others."""
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -5,8 +5,6 @@ each returns only after it has taken effect. Actions arrive on their own threads
 time on the main thread.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Callable, Sequence

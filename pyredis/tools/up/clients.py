@@ -1,7 +1,5 @@
 """How to connect a client to a group: code for a shell, Python or Node.js, and variables."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from typing import Final

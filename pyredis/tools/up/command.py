@@ -1,7 +1,5 @@
 """The command line of ``pyredis up``."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

@@ -4,8 +4,6 @@ Both are configured from the files in ``deploy/``. Their ports, and those of the
 the group's ``--port``; one that is in use, or that an outgoing connection could take, is replaced.
 """
 
-from __future__ import annotations
-
 import contextlib
 import csv
 import http.client

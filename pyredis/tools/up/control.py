@@ -5,8 +5,6 @@ discovered by scanning for those directories. A request is one line of JSON: a l
 its arguments. The reply is an object with the key ``result`` or ``error``.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ The servers run in other directories than the user's shell, so relative paths ar
 Included files are read here, so that their lines are checked and take effect as options do.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from pathlib import Path

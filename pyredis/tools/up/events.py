@@ -5,8 +5,6 @@ Sentinel events keep their names from Redis' documentation; addresses and run ID
 node names. Events for intermediate steps are omitted; they are in the nodes' logs.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping

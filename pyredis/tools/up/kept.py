@@ -5,8 +5,6 @@ The nodes' files contain each other's addresses, so a group must keep its *shape
 port and size, the name at its Sentinels, and whether it has TLS. The file ``group`` records that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import re

@@ -8,8 +8,6 @@ For many clients, ``localhost`` means ::1. So a node at 127.0.0.1 also listens t
 has that address and ``--bind`` does not say otherwise.
 """
 
-from __future__ import annotations
-
 import itertools
 import socket
 from collections.abc import Iterable, Mapping, Sequence

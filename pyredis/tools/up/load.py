@@ -7,8 +7,6 @@ client compares the ledger after each reconnection, and once a second.
 The clients are hosts of the group's network, so partitions and delays apply to them.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 import threading

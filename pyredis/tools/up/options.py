@@ -1,7 +1,5 @@
 """The options that describe a group: its size, its times, and directives for its servers."""
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import difflib

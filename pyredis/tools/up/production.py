@@ -5,8 +5,6 @@ user ``default`` is off, and each party has a user with only the commands that i
 and the cluster run with extensions, so a failover differs from that of Redis.
 """
 
-from __future__ import annotations
-
 import hashlib
 import importlib.util
 import json

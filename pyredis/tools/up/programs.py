@@ -8,8 +8,6 @@ processes what has happened:
     default-port   the command has started a server of its own on port 6379
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

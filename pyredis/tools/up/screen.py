@@ -5,8 +5,6 @@ above them and scroll, so that they can be read and copied later. Without a term
 printed only once.
 """
 
-from __future__ import annotations
-
 import io
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence

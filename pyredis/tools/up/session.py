@@ -4,8 +4,6 @@ What only some sessions need is imported at its first use, because ``pyredis up 
 its own start to each run of a test suite.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -5,8 +5,6 @@ have writes that the AOF lacks. After a crash, the files alone cannot rule that 
 snapshot is marked as soon as the server's log reports it. In case of doubt, it gets no mark.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from pathlib import Path

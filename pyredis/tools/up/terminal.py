@@ -1,7 +1,5 @@
 """The main loop of ``pyredis up`` without a command: runs a group, and displays it."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from types import FrameType

@@ -7,8 +7,6 @@ A replica's lag is computed from the offset that its primary had *before* the re
 replica that keeps up therefore shows 0, and not the bytes written between two polls.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterable

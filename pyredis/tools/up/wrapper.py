@@ -5,8 +5,6 @@ If a server ends without an action of ``pyredis up``, the status is not 0, since
 passed without that server. That includes SHUTDOWN, whose exit looks the same as that of SIGTERM.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """The fixture that closes the servers and connections of a test."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 

@@ -1,7 +1,5 @@
 """Starting the servers to compare."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 
 from compat import omissions

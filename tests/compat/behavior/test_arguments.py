@@ -1,7 +1,5 @@
 """Misplaced options and extreme numbers in data commands, compared with Redis."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing

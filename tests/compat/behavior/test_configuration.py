@@ -1,7 +1,5 @@
 """How ACL files and settings are read, compared with Redis."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack, closing
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The subcommands and digests of DEBUG, compared with Redis and Valkey."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack
 from random import Random
 

@@ -1,7 +1,5 @@
 """The globals of scripts and functions, compared with Redis and Valkey."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from typing import Any

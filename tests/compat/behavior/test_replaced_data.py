@@ -1,7 +1,5 @@
 """What WATCH and client tracking report when the dataset is replaced, compared with Redis."""
 
-from __future__ import annotations
-
 from contextlib import ExitStack, closing
 from typing import Any
 

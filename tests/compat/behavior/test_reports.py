@@ -1,7 +1,5 @@
 """The fields of INFO and other reports, compared with Redis and Valkey."""
 
-from __future__ import annotations
-
 import re
 from contextlib import ExitStack
 from typing import Any

@@ -3,8 +3,6 @@
 A mistake is a change to the solution, and words that the grader's hint must then contain.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

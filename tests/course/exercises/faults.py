@@ -14,8 +14,6 @@ They apply to functions, with their default arguments, and to the assignments of
 classes. Assertions and annotations are left alone, because changing them is no fault in behavior.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@
 and yields many more, so that it can judge whether a mutant differs from a solution.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import product
 from random import Random

@@ -1,7 +1,5 @@
 """Plants faults in a solution, and checks that the grader fails exactly those that matter."""
 
-from __future__ import annotations
-
 import ast
 from typing import Any
 

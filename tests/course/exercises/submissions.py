@@ -1,7 +1,5 @@
 """Broken and hostile submissions, and a folder that holds them all."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Each built-in exercise accepts its solution, and points to each typical mistake."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 

@@ -1,7 +1,5 @@
 """The files and commands in the guides work as shown, and a course can add exercises."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """``lab grade`` on a class's files, as learning platforms export them and students type them."""
 
-from __future__ import annotations
-
 import csv
 import io
 import json

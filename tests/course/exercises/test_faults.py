@@ -1,7 +1,5 @@
 """The operators that plant faults in the solutions of exercises."""
 
-from __future__ import annotations
-
 import ast
 
 from tests.course.exercises.faults import find, plant

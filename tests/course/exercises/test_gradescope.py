@@ -1,7 +1,5 @@
 """The autograder for Gradescope works from its archive alone."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The grader: explanations, seeds, invalid submissions and invalid exercise files."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Broken and hostile submissions get a plain message, and do not affect the others."""
 
-from __future__ import annotations
-
 import csv
 import itertools
 import json

@@ -1,7 +1,5 @@
 """``pyredis lab grade --level`` gives the marks of a single level."""
 
-from __future__ import annotations
-
 from argparse import Namespace
 
 import pytest

@@ -1,7 +1,5 @@
 """``lab run --with``, and a student's function in real processes together with Redis."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The comparison with the specification refuses every wrong function, and no correct one."""
 
-from __future__ import annotations
-
 import inspect
 import os
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Servers that also have the commands of the example type in ``tally.py``."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.commands import table

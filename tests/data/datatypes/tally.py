@@ -3,8 +3,6 @@
 It has a data structure, a record and two commands. No file of the server knows about it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyredis.commands.args import integer

@@ -1,7 +1,5 @@
 """Module types: their RDB encoding, registration, and import on first use."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The packed form: it preserves a value's state, and the RDB reader's shortcut is faithful."""
 
-from __future__ import annotations
-
 from math import inf, nan
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Every generic operation works for every registered data type, including the example type."""
 
-from __future__ import annotations
-
 import ast
 import json
 from typing import Any, NamedTuple

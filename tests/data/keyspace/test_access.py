@@ -1,7 +1,5 @@
 """The idle time and the LFU counter of a key, as OBJECT reports them after a series of accesses."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import EngineClient, new_client

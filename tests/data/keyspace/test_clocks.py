@@ -1,7 +1,5 @@
 """The wall clock may jump at any time, so timeouts and ages use the monotonic clock."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """A copy of the keyspace, which a thread saves where there is no ``fork``, is a snapshot."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The keyspace, compared with a simple model, and each of its guarantees."""
 
-from __future__ import annotations
-
 import random
 
 import pytest

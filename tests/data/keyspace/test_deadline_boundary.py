@@ -1,7 +1,5 @@
 """A key or field lives through the millisecond of its deadline, as in Redis."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import EngineClient

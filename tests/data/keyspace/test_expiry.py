@@ -1,7 +1,5 @@
 """The active expire cycle."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """How much the active expire cycle does, and when. The slow cycle has Redis' numbers."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.server.inmemory.disk import SimDisk

@@ -3,8 +3,6 @@
 The expectations follow the tests of Redis 7.4.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The fingerprint covers replicated state that DEBUG DIGEST omits, and ignores local state."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.data.keyspace.digest import data_digest

@@ -1,7 +1,5 @@
 """The dicts of a database shrink after most of its keys are deleted."""
 
-from __future__ import annotations
-
 import sys
 import tracemalloc
 

@@ -1,7 +1,5 @@
 """Packing of small collections: when it happens, and that no client can tell."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache

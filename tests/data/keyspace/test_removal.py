@@ -3,8 +3,6 @@
 The key k is in the last database. Database 0 has a key of the same name, which must stay.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import NamedTuple
 

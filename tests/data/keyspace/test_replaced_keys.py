@@ -1,7 +1,5 @@
 """A blocked client is served by any command that creates its key or replaces another value."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

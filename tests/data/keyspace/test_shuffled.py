@@ -1,7 +1,5 @@
 """The pages of a ShuffledIndex are fair samples, and a pass has each key once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from random import Random
 from statistics import fmean, pvariance

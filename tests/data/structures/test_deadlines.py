@@ -1,7 +1,5 @@
 """Deadlines, compared with a model: a dict with linear search."""
 
-from __future__ import annotations
-
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule

@@ -1,7 +1,5 @@
 """Longest common subsequence: the bit-parallel algorithm, compared with the plain table."""
 
-from __future__ import annotations
-
 from hypothesis import example, given
 from hypothesis import strategies as st
 

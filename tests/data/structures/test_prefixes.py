@@ -1,7 +1,5 @@
 """Non-overlapping prefixes, compared with a linear search of a list."""
 
-from __future__ import annotations
-
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -1,7 +1,5 @@
 """XXH3 against known hashes, for every range of lengths that it treats differently."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.data.structures.xxh3 import xxh3_64

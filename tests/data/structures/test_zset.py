@@ -1,7 +1,5 @@
 """ZSet, compared with a model: a dict that is sorted on demand."""
 
-from __future__ import annotations
-
 import random
 from collections import Counter
 from math import inf

@@ -1,7 +1,5 @@
 """Helpers for the ACL tests: a fake ACL file, logging in, and reading ACL LOG."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.support import EngineClient

@@ -1,7 +1,5 @@
 """The ACL command, compared with redis-server."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The ACL rules for databases. The error texts are those of Valkey 9.1."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.engine.acl.helpers import become, logged

@@ -1,7 +1,5 @@
 """ACL enforcement on every path to a command, and when permissions change while in use."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """ACL rules: what they allow, how they are printed, and why they are rejected."""
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 

@@ -1,7 +1,5 @@
 """Memory accounting: updated by every write, complete after the initial scan, and realistic."""
 
-from __future__ import annotations
-
 import random
 import subprocess
 import sys

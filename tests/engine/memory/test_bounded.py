@@ -4,8 +4,6 @@ These tests add up the sizes of all objects that a node can reach. ``python -m t
 maxmemory`` measures the resident memory of a real server instead.
 """
 
-from __future__ import annotations
-
 import gc
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Keys change between two evictions, while the pool and the sampling indexes remember them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.server.inmemory.disk import SimDisk

@@ -1,7 +1,5 @@
 """Eviction: which keys are evicted and when, the side effects, and which commands are rejected."""
 
-from __future__ import annotations
-
 import random
 import shlex
 from collections.abc import Iterator

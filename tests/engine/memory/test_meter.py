@@ -1,7 +1,5 @@
 """Memory usage of values and of the server, and the MEMORY command."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from random import Random

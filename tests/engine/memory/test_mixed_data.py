@@ -3,8 +3,6 @@
 ``python -m compat.lifetimes`` compares such workloads with Redis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Nothing is evicted in vain, the limit holds, and a write without memory changes nothing."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import closing

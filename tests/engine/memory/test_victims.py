@@ -1,7 +1,5 @@
 """Which key each policy evicts when several databases compete, and when the limit applies."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.engine.memory.sampling import Sampler

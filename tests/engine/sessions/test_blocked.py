@@ -1,7 +1,5 @@
 """Blocked clients: which one is served, when and in what order, and what others observe."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from typing import Any

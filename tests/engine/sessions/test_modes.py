@@ -1,7 +1,5 @@
 """The modes of a connection: each ends completely, and outlasts what happens around it."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 import pytest

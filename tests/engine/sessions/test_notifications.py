@@ -1,7 +1,5 @@
 """The keyspace notifications of Redis 8.8. ``python -m compat`` compares them with that server."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import EngineClient

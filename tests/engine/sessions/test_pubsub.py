@@ -1,7 +1,5 @@
 """Pub/Sub: channels, patterns, shard channels and keyspace notifications."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import DifferentialClient, EngineClient, Listener, Push, new_client

@@ -4,8 +4,6 @@ Most tests run several clients against both redis-server and pyredis. A ``Peer``
 each.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

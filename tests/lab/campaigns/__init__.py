@@ -3,8 +3,6 @@
 Each kind of deployment has a module with a function ``random_scenario(seed)``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial

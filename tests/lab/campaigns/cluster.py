@@ -21,8 +21,6 @@ only after that does the operator repair what is left: open slots, stale IDs, sh
 primary.
 """
 
-from __future__ import annotations
-
 import enum
 from collections.abc import Callable, Iterator
 from dataclasses import replace

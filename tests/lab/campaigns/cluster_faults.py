@@ -4,8 +4,6 @@ Each public method that takes a time yields the scenario steps of one crisis tha
 Targets are chosen by the nodes' initial roles.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import permutations
 from typing import Final

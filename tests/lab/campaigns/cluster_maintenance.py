@@ -5,8 +5,6 @@ Migrations target the slots that the clients write to. A routine does not know w
 ones have succeeded, so the cluster may refuse some of its commands.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

@@ -4,8 +4,6 @@ A fault is a ``when`` statement, and its repair is an ordinary step. An earlier 
 changed the primary of a shard, so each member gets the statement. Only the primary has a task.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

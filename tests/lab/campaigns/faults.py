@@ -5,8 +5,6 @@ module has the faults that apply to any host. ``tests/lab/campaigns/sentinel.py`
 ``tests/lab/campaigns/cluster.py`` add their specific faults and choose among all of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from random import Random
 from typing import Any, Final, NamedTuple

@@ -1,7 +1,5 @@
 """Random scenarios of Raft groups. ``tests/raft/simulation/`` has faults beyond the language."""
 
-from __future__ import annotations
-
 from random import Random
 
 from pyredis.lab.scenario.faults import FAULT_KINDS

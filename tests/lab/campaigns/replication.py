@@ -17,8 +17,6 @@ Links and disks may also be slow for a while, and every twentieth seed has a rep
 (``slowness.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from random import Random
 from typing import Final

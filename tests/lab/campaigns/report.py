@@ -4,8 +4,6 @@ A check *applies* in a run if it had something to compare. A campaign in which a
 applies says nothing about that check, so it fails.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final, NamedTuple

@@ -23,8 +23,6 @@ scenario does not help the group recover: it never sends REPLICAOF after the sta
 restarts a primary after the final loss.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Final

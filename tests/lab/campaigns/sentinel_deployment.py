@@ -4,8 +4,6 @@
 ones under the same Sentinels, which share an epoch counter and the links between the Sentinels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 from typing import Final

@@ -3,8 +3,6 @@
 They are drawn from random numbers of their own, so that they change no other choice of a seed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Final
 

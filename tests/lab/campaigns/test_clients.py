@@ -1,7 +1,5 @@
 """The random scenarios give each client the chance to be served, which a check demands."""
 
-from __future__ import annotations
-
 from pyredis.lab.simulator import Runner
 from tests.lab.campaigns.replication import random_scenario
 

@@ -1,7 +1,5 @@
 """``python -m tests.soak campaign``: its output and exit status."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario

@@ -1,7 +1,5 @@
 """The statistics that are reported after many random simulation runs."""
 
-from __future__ import annotations
-
 from pyredis.lab.checks.losses import LostWrites
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.scenario.model import Scenario

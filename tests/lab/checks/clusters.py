@@ -1,7 +1,5 @@
 """A cluster, for the tests of its checkers. See ``stubs.py``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.cluster.model import events

@@ -1,7 +1,5 @@
 """A replicated group with the checkers of its invariants. See ``stubs.py``."""
 
-from __future__ import annotations
-
 from pyredis.lab.checks.checkers import Checkers
 from pyredis.lab.world.network import Endpoint
 from pyredis.replication.attached_replica import Phase

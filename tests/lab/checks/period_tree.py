@@ -3,8 +3,6 @@
 The write is number 3 of the client w. The first primary, a, acknowledged it at 5 s.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.lab.checks.causes import LossAnalysis

@@ -1,7 +1,5 @@
 """A group with Sentinels, for the tests of their checkers. See ``stubs.py``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.lab.sentinel.checks import GroupChecks

@@ -1,7 +1,5 @@
 """The cause of a loss when a primary descends from one with the write. See ``period_tree.py``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """The checks of a cluster's elections, each at its limit."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.cluster.model import events

@@ -1,7 +1,5 @@
 """The time limits within which a cluster must recover, and what is exempt from them."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 import pytest

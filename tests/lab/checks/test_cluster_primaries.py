@@ -1,7 +1,5 @@
 """The checks of what a cluster's new, replaced and isolated primaries do, each at its limit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

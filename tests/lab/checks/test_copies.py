@@ -1,7 +1,5 @@
 """What ``Copies`` records about periods, deletions and full syncs, for the rules of the causes."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

@@ -1,7 +1,5 @@
 """What counts as a fault, and until when."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.fault_timeline import FaultTimeline

@@ -1,7 +1,5 @@
 """The cause of a loss by a full sync, after a move, or on all servers. See ``period_tree.py``."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.failover_model import ElectionRecord, OperatorCommand

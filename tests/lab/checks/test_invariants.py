@@ -1,7 +1,5 @@
 """The invariants of WAIT, of data and streams, and of the end of a run, each at its limit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

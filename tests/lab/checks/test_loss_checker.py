@@ -1,7 +1,5 @@
 """The checks at each write, and the final count of lost, unavailable and split writes."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

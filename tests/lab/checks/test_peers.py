@@ -1,7 +1,5 @@
 """What is recorded about the other servers when one is promoted, or chosen again."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.failover_model import ElectionRecord, Suspect

@@ -1,7 +1,5 @@
 """The time within which Sentinels must replace the primary of a healthy group."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.nodes.node import ProcessState

@@ -1,7 +1,5 @@
 """The stubs have the attributes and the roles of the servers for which they stand."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from pyredis.lab.run.simulation import Simulation

@@ -1,7 +1,5 @@
 """The invariants ``full-sync`` and ``restart``, each at its limit."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pytest

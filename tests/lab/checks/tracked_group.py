@@ -1,7 +1,5 @@
 """A replicated group whose writes ``Copies`` tracks. See ``stubs.py``."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pyredis.lab.checks.copies import Copies

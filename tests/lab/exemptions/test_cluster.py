@@ -1,7 +1,5 @@
 """Runs just outside the exemptions of the cluster's checks."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

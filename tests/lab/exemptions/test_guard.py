@@ -1,7 +1,5 @@
 """What the lab demands of ``startup-guard``, and the nearby runs in which it demands nothing."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.losses import Cause

@@ -1,7 +1,5 @@
 """Runs just outside the exemptions of the check ``lost-write``, in groups with Sentinels."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.checks.losses import Cause

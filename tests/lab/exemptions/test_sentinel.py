@@ -1,7 +1,5 @@
 """Runs just outside the exemptions of Sentinel's checks of elections and of liveness."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.run.simulation import Simulation

@@ -3,8 +3,6 @@
 Nothing here uses the checker's search or its models.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Collection, Sequence
 from random import Random

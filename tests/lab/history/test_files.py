@@ -1,7 +1,5 @@
 """Histories as files, and ``pyredis lab history``."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """The drawing of a history, in headless Chromium."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The histories that the lab's clients record, and the conditions on them."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.lab.scenario.model import ScenarioError

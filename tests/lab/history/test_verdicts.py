@@ -1,7 +1,5 @@
 """The verdicts on histories: against all orders, published verdicts, and examples."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A server with an index of four books, which has a field of each kind."""
 
-from __future__ import annotations
-
 import shlex
 import struct
 from typing import Any

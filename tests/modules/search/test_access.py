@@ -1,7 +1,5 @@
 """A user reaches an index only if they may read all keys with its prefixes."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.modules.search.library import is_error, send

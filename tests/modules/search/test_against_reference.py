@@ -1,7 +1,5 @@
 """A sample of ``python -m tests.soak search``, and the proof that it notices faults."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.soak.search.run import GROUPS, Disagreement, run

@@ -1,7 +1,5 @@
 """The expressions, cursors and limits of FT.AGGREGATE. Its steps are in ``dialogs/``."""
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any
 

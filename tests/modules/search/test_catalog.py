@@ -1,7 +1,5 @@
 """Indexes follow their keys: in time slices, through expiry and eviction, and without the extra."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import weakref

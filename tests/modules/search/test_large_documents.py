@@ -1,7 +1,5 @@
 """A large document is indexed and removed in pieces, and no query sees a part of it."""
 
-from __future__ import annotations
-
 import json
 import weakref
 from random import Random

@@ -1,7 +1,5 @@
 """The deadline of a query, the limits on sizes, and the memory of cursors."""
 
-from __future__ import annotations
-
 import gc
 import tracemalloc
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Creating, describing and dropping indexes, and the settings of search."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.modules.search.schema_syntax import definition_commands, parse_definition

@@ -1,7 +1,5 @@
 """The examples in docs/search.md run as they are printed."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A document is found by its own words and tags, in any script, written out or as parameters."""
 
-from __future__ import annotations
-
 import string
 from collections.abc import Iterator
 from random import Random

@@ -1,7 +1,5 @@
 """What FT.SEARCH finds, how it ranks and returns it, and which requests it refuses."""
 
-from __future__ import annotations
-
 import math
 
 import pytest

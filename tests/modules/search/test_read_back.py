@@ -1,7 +1,5 @@
 """Every accepted definition is read back, also if its names are keywords."""
 
-from __future__ import annotations
-
 import json
 import struct
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The definitions of indexes in RDB files."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from pathlib import Path

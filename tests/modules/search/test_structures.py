@@ -1,7 +1,5 @@
 """The algorithms of search against their definitions, on random input."""
 
-from __future__ import annotations
-
 import math
 from itertools import pairwise, product
 from random import Random

@@ -1,7 +1,5 @@
 """The blocking client and the INFO parser, against a peer that sends prepared bytes."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 

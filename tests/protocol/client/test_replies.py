@@ -1,7 +1,5 @@
 """Parsing replies in the client: every type, with any fragmentation."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

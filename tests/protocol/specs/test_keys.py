@@ -1,7 +1,5 @@
 """Key extraction, for the key specs of all commands that redis-server has."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import replace
 from typing import Any

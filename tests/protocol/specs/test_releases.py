@@ -1,7 +1,5 @@
 """``announced-version``: what a server reports, and which commands its clients see."""
 
-from __future__ import annotations
-
 import pytest
 
 from pyredis.testing import FakeRedis, FakeServer, Server, UsageError

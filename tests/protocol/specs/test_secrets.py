@@ -1,7 +1,5 @@
 """Passwords never appear in MONITOR or the slow log, even in malformed requests."""
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support import EngineClient

@@ -1,7 +1,5 @@
 """Compare every command spec with that of Redis 8.8."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import islice, product
 

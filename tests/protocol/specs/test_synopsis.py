@@ -1,7 +1,5 @@
 """From synopsis to argument tree: one test for each rule in the module's docstring."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

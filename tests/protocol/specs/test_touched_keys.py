@@ -5,8 +5,6 @@ which keys are read and written. Where keys follow options, the options are adve
 in any order, repeat, and have values that are option names elsewhere.
 """
 
-from __future__ import annotations
-
 import random
 from typing import Any
 

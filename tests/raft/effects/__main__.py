@@ -7,8 +7,6 @@ leader's data. It must also hold if the follower has another clock, serves reads
 from a snapshot. A sequence that breaks it is shrunk and printed; its client @4 is the follower's.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A leader, and a follower that is compared with it after every request."""
 
-from __future__ import annotations
-
 import functools
 from random import Random
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ That comparison cannot use the modules' commands, corrupt values, eviction, or r
 on chance and time.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from random import Random

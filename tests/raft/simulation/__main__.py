@@ -1,7 +1,5 @@
 """Runs Raft groups under random faults, slowness and damage. A single seed prints its faults."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator, Sequence

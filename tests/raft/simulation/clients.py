@@ -1,7 +1,5 @@
 """The clients of a simulated group."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from random import Random

@@ -1,7 +1,5 @@
 """What lasts for a whole run: the speed of links and disks, and the size of the data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from random import Random

@@ -1,7 +1,5 @@
 """Random faults of a simulated group, and damage to its files."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Iterator
 from functools import partial

@@ -1,7 +1,5 @@
 """A simulated group, and what is checked after each step of a member."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import NamedTuple

@@ -17,8 +17,6 @@ are erased, as an operator would do. A group may stay down only if no majority h
 branch. While nobody leads, each member must have the data of its own committed entries.
 """
 
-from __future__ import annotations
-
 import contextlib
 from bisect import bisect_left
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """Helpers for the tests of ``metrics-port``."""
 
-from __future__ import annotations
-
 import subprocess
 import urllib.request
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The metrics port of real processes: HTTP, names, and the record of failovers."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The files in deploy/monitoring, run by Prometheus."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

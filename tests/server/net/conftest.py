@@ -1,7 +1,5 @@
 """Fixtures for the tests of the network layer."""
 
-from __future__ import annotations
-
 import contextlib
 import ssl
 from collections.abc import Callable, Iterator

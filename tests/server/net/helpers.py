@@ -1,7 +1,5 @@
 """Helpers for the tests of the network layer: a driver under test, and a server process."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A listening server in this process, on an event loop whose time a test controls."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

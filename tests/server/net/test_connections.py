@@ -1,7 +1,5 @@
 """What happens to a connection while another is served, a timer fires, or its peer goes away."""
 
-from __future__ import annotations
-
 import select
 import socket
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Outgoing links on real sockets: connecting, I/O, link loss, name resolution and TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

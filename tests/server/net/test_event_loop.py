@@ -1,7 +1,5 @@
 """The network layer in this process, on an event loop whose time passes only when a test says."""
 
-from __future__ import annotations
-
 import select
 import socket
 import ssl

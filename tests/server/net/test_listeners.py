@@ -1,7 +1,5 @@
 """Opening listening sockets: which failures are fatal, and what they leave behind."""
 
-from __future__ import annotations
-
 import socket
 import stat
 

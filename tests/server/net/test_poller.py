@@ -1,7 +1,5 @@
 """The poller forms batches, and no input or reset goes unnoticed."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -1,7 +1,5 @@
 """The server as a process: sockets, limits and misbehaving clients."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno

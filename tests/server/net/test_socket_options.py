@@ -1,7 +1,5 @@
 """What the system may refuse or reorder when a socket is set up."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 

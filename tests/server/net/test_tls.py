@@ -1,7 +1,5 @@
 """TLS as clients see it: certificates, versions, cipher suites and connection shutdown."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import shutil

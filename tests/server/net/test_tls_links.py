@@ -1,7 +1,5 @@
 """TLS between nodes, with one driver at both ends: whom it admits, and what it carries."""
 
-from __future__ import annotations
-
 import socket
 import ssl
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """No handshake is computed for a peer that has given up while it waited in the backlog."""
 
-from __future__ import annotations
-
 import contextlib
 import select
 import socket

@@ -1,7 +1,5 @@
 """New TLS files affect no connection of a process, incoming or outgoing, until they are loaded."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path

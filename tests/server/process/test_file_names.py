@@ -1,7 +1,5 @@
 """File names that are not ASCII, or not even UTF-8, work in any locale."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import subprocess

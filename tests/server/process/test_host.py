@@ -1,7 +1,5 @@
 """What a server asks of its operating system, tested without starting a server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import faulthandler

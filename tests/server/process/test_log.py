@@ -1,7 +1,5 @@
 """The format of log lines."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

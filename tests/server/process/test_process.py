@@ -1,7 +1,5 @@
 """The process as scripts and tools see it: arguments, startup text, signals and files."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

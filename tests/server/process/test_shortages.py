@@ -1,7 +1,5 @@
 """Real processes that lack memory, descriptors or disk space lose nothing, and say so."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The process title: template expansion, and the title of a running server."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

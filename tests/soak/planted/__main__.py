@@ -4,8 +4,6 @@ The campaigns run with the users' defaults. A defect counts as found at the firs
 with it and passes without it.
 """
 
-from __future__ import annotations
-
 import argparse
 import importlib
 import pkgutil

@@ -6,8 +6,6 @@
 The runs take turns with Sentinel groups (RDB files, and both kinds of AOF) and Raft groups.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections import Counter
 

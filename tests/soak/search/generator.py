@@ -1,7 +1,5 @@
 """Random definitions, writes and queries, over so few keys and words that they often meet."""
 
-from __future__ import annotations
-
 import json
 import struct
 from random import Random

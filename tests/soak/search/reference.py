@@ -4,8 +4,6 @@ It imports nothing of pyredis and none of its libraries. It has no index, and no
 query is a tree that can print itself. The stems of its few words are written out below.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import struct

@@ -4,8 +4,6 @@ The wall clock moves only when a step moves it, so a query and the reference see
 keys.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

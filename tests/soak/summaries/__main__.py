@@ -8,8 +8,6 @@ is the trace, the servers' logs and memory, and further runs without each step t
 cause. A line of no known form is an error, too.
 """
 
-from __future__ import annotations
-
 import argparse
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The check of a whole summary: its events, outages, reasons, losses and causes."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from dataclasses import replace

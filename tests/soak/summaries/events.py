@@ -1,7 +1,5 @@
 """The check of the sentences about single events: steps, decisions and messages."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """What happens in a run, observed without the recorder of stories."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Callable

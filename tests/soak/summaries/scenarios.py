@@ -1,7 +1,5 @@
 """Small random scenarios, such as students write: a group, a few clients, and a few faults."""
 
-from __future__ import annotations
-
 from random import Random
 
 _REPLICAS = "nodes n1 n2 n3\nconfig {n2,n3}: replicaof {n1}\nset repl-diskless-sync-delay 0\n"

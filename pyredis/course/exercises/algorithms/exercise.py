@@ -1,7 +1,5 @@
 """What the exercises on algorithms have in common: levels of seeded runs, and their marks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass

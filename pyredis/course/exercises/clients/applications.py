@@ -9,8 +9,6 @@ An application knows more than a general checker: all values are distinct, and e
 That reduces each guarantee to comparisons of two or three calls, which a message can name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from random import Random
 from typing import Any, ClassVar, Final, NamedTuple

@@ -1,7 +1,5 @@
 """The records of a run: the calls of a student's functions, and what is wrong with them."""
 
-from __future__ import annotations
-
 from collections import deque
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple

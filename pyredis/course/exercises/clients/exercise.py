@@ -1,7 +1,5 @@
 """The keys of a client exercise's file, the task that a student reads, and the runs of a level."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ A client makes one call at a time, with a random wait between two calls. After t
 pauses of its process, and the late requests and lost replies of ``targeted_faults.py``.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final

@@ -4,8 +4,6 @@ A request that is not allowed raises ValueError. The text of that error is a phr
 the sentence "The code asked for ...".
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from importlib.util import find_spec

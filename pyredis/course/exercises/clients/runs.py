@@ -1,7 +1,5 @@
 """Simulated runs of a student's client: one run, its shrinking and its story, and the marks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

@@ -6,8 +6,6 @@ history, the clock or the verdict. The run ends when all clients have stopped, o
 finding.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path

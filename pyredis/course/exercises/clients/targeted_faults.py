@@ -12,8 +12,6 @@ it makes one run for each kind of fault, length and command:
 The first three kinds occur many times in a run, but at most once in a call.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple

@@ -12,8 +12,6 @@ replica may win, so the winner has no rivals. Nor can a rank favor a replica tha
 without its offset, as from an AOF.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 

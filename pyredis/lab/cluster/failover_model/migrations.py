@@ -15,8 +15,6 @@ All this concerns moves by keys. An atomic move separates nothing, and ``moves/h
 what it may lose.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from itertools import permutations
 from typing import TYPE_CHECKING, Final

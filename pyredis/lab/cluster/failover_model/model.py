@@ -4,8 +4,6 @@
 slot may be separated from its keys. This module presents both as one ``FailoverModel``.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, cast
 
 from pyredis.lab.checks.failover_model import (

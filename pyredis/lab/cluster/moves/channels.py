@@ -4,8 +4,6 @@ The target opens both, so its messages are requests. After the handshake the sou
 which arrive here as replies that nothing has asked for.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.lab.run.narrator import Content

@@ -17,8 +17,6 @@ left, unless it has the extension ``open-slots``. They are not served, and an at
 them first. But they come back to life if the slot returns key by key.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass
 from typing import TYPE_CHECKING

@@ -16,8 +16,6 @@ Any earlier write is on both sides, and so must survive, unless the target has l
 The facts come from the nodes' decisions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import zip_longest
 from typing import TYPE_CHECKING, NamedTuple

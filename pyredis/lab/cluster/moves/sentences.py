@@ -4,8 +4,6 @@ The source and the target report the same types of decision, but their parts dif
 ``operation`` is "import" on the target, and "migrate" on the source.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any, Final
 

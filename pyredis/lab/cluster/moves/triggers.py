@@ -5,8 +5,6 @@ task after each batch, and then adds an ordinary step to the scenario. The run's
 step in place of the statement, and gives the same trace when it is run again.
 """
 
-from __future__ import annotations
-
 from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 

@@ -16,8 +16,6 @@ An action is only a value. Two executors carry it out: ``lab/run/actions.py`` in
 ``testbed/actions.py`` on real processes. CONTRIBUTING.md has the recipe "Add a fault".
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Final, get_args
 
 from pyredis.lab.scenario.actions.base import ServerAction

@@ -5,8 +5,6 @@ or a client. A *target* stands for a host: it is a name, or ``primary``, which i
 when the step is due.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Collection
 from dataclasses import KW_ONLY, dataclass, replace

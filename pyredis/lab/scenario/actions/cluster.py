@@ -1,7 +1,5 @@
 """The actions of a cluster's operator. ``lab/cluster/operator.py`` has their procedures."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Final, Self
 

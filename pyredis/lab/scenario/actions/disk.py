@@ -1,7 +1,5 @@
 """The faults of a server's disk."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self

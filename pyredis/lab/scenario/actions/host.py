@@ -1,7 +1,5 @@
 """The faults of a host's clocks, its address and its name resolution."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Self

@@ -1,7 +1,5 @@
 """The faults of the network. A *route* leads from one host to another, in one direction."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self

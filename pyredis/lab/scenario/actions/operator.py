@@ -1,7 +1,5 @@
 """The actions by which a scenario plays an operator or a client: commands, failovers, moves."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Self
 

@@ -1,7 +1,5 @@
 """The actions that end, suspend and start the process of a server."""
 
-from __future__ import annotations
-
 from pyredis.lab.scenario.actions.base import (
     ANY_STATE,
     DOWN,

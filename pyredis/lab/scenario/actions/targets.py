@@ -1,7 +1,5 @@
 """The target of an action: a host by its name, or whichever server is the primary."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Differs from Redis: an error in any row is the reply. RediSearch 2.10 reports on
 row, and otherwise ends the reply early, so that the client takes a part for the whole.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import TYPE_CHECKING
 

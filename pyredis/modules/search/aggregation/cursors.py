@@ -8,8 +8,6 @@ Cursors are a part of ``used_memory``, but do not count toward ``maxmemory``: on
 would evict keys. Instead, they have a limit of their own, beyond which a new one is refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final

@@ -7,8 +7,6 @@ The FILTER of an index is more lenient, as in Redis 8.8: a comparison with a mis
 false, and so is that property as a condition.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final

@@ -4,8 +4,6 @@ Strings are sequences of bytes: lengths and offsets count bytes, and only ASCII 
 A call cannot be interrupted, so it takes linear time, and its loops in Python have a fixed bound.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable

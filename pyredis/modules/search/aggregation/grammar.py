@@ -7,8 +7,6 @@ Differs from RediSearch 2.10: ``^`` binds tighter than ``*``, and ``&&`` tighter
 mathematics. There, each pair has one precedence, so that ``2*3^2`` is 36.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any, Final
 

@@ -1,7 +1,5 @@
 """The binary operators of expressions. As in C, an undefined result is NaN and not an error."""
 
-from __future__ import annotations
-
 import math
 import operator
 from collections.abc import Callable

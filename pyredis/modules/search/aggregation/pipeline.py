@@ -7,8 +7,6 @@ field, and expressions only with a sortable one. After GROUPBY, the documents ar
 Differs from RediSearch 2.10: the numbers of a hash are sorted as numbers after ``LOAD *`` too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from enum import Enum, auto
 from itertools import islice

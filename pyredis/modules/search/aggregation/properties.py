@@ -1,7 +1,5 @@
 """The properties that are read from a document, and the FILTER of FT.CREATE, which tests them."""
 
-from __future__ import annotations
-
 from collections.abc import Generator, Sequence
 from typing import Final
 

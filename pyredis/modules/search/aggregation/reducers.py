@@ -6,8 +6,6 @@ needed.
 Differs from Redis: COUNT_DISTINCTISH and QUANTILE are exact, where Redis estimates them.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ Steps run in the order of the arguments, with one exception that Redis makes too
 GROUPBYs, SORTBY and LIMIT form a single step, at the place of the first of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple

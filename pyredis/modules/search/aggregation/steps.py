@@ -5,8 +5,6 @@ once, so a cursor reads a document only when its page is asked for. Between two 
 in one queue: the hits, or else the output of the last GROUPBY or SORTBY.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Container, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A value that is no time between the years 1 and 9999 gives NULL. Formats are tho
 ``strftime``. Only the directives that all platforms have are passed on to Python.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta

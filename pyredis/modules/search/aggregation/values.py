@@ -3,8 +3,6 @@
 A hash has only strings, so a string counts as a number wherever one is needed and it reads as one.
 """
 
-from __future__ import annotations
-
 import math
 from typing import TYPE_CHECKING, Any, Final
 

@@ -4,8 +4,6 @@ Libraries read the schema back from FT.INFO, some of them by position, so the or
 is that of Redis. It has no statistics about what does not exist here, such as garbage collection.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from math import nan
 from typing import Final

@@ -4,8 +4,6 @@ They need no library, so that a server without the extra can apply them from its
 Those whose names end in IFX or IFNX ("if it exists", or not) are the forms that Redis propagates.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.data.keys import del_

@@ -1,7 +1,5 @@
 """The arguments of FT.SEARCH that follow the query."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """FT.SEARCH: runs a query, ranks its hits, and loads the documents of one page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import chain
 from math import isnan

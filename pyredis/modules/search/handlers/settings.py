@@ -1,7 +1,5 @@
 """FT.CONFIG, the older interface to the ``search-*`` directives of CONFIG."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.server.config import config_set

@@ -3,8 +3,6 @@
 Clients take "unknown command" to mean that the whole module is missing, which would mislead.
 """
 
-from __future__ import annotations
-
 from pyredis.engine.context import Context
 from pyredis.modules.family import FamilyCommands
 from pyredis.modules.search.arguments import left_out

@@ -11,8 +11,6 @@ intersection costs only as much as its smaller side, and a document is removed a
 Source: Manning, Raghavan and Schütze, sections 1.2 and 2.4.2.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from itertools import takewhile

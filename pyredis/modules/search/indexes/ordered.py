@@ -5,8 +5,6 @@ A place is stored as its geohash, as GEOADD stores it. A circle is then covered 
 (``pyredis/data/structures/geohash.py``).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from math import inf
 from typing import Final, NamedTuple

@@ -5,8 +5,6 @@ term of its own, at the position of its word. It begins with ``STEM_MARK``, so t
 for "run" does not find "running".
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Generator, Iterable, Mapping
 from typing import Final, NamedTuple

@@ -13,8 +13,6 @@ So equal vectors have the distance 0, and a replica finds the same neighbors as 
 Source of the bound: Higham, "Accuracy and Stability of Numerical Algorithms" (2002), section 3.1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from typing import Any, Final, NamedTuple
 

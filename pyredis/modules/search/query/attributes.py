@@ -1,7 +1,5 @@
 """The attributes of a part of a query, as in ``(red fish)=>{$weight: 2; $slop: 1}``."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from dataclasses import dataclass, field

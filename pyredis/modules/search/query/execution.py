@@ -1,7 +1,5 @@
 """Running a query: parse it, plan it, and select the documents that match."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cached_property
 from typing import NamedTuple

@@ -15,8 +15,6 @@ Punctuation that has no meaning separates words, as a space does.
 Source: redis.io, "Query syntax" and "Query dialects".
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 _COMMON: Final = r"""

@@ -1,7 +1,5 @@
 """The operators that read the data structures of an index."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 

@@ -10,8 +10,6 @@ Scores are computed afterwards, and only for the hits, one term at a time.
 Source: Manning, Raghavan and Schütze, sections 1.3 and 6.3.3.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections import Counter

@@ -3,8 +3,6 @@
 FT.SEARCH and FT.AGGREGATE have these in common.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from typing import Final
 

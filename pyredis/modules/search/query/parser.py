@@ -1,7 +1,5 @@
 """The parser of queries. lark generates it from ``grammar.py`` when a dialect is first used."""
 
-from __future__ import annotations
-
 import re
 from functools import cache, lru_cache
 from typing import Final

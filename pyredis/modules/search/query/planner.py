@@ -5,8 +5,6 @@ A stop word vanishes from its query, and so does a node that has nothing else: "
 but KNN with such a filter considers all documents.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final, NamedTuple
 

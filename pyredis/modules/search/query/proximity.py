@@ -6,8 +6,6 @@ occurrence in order with the slop 0.
 Source: Manning, Raghavan and Schütze, sections 2.4.2 and 7.2.2.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import bisect_right
 from collections.abc import Sequence

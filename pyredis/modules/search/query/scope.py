@@ -1,7 +1,5 @@
 """What the names in a query refer to: the fields of an index, and the parameters of a request."""
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.commands.args import double

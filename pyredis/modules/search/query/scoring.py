@@ -12,8 +12,6 @@ Sources: Robertson and Zaragoza, "The Probabilistic Relevance Framework: BM25 an
 redis.io, "Scoring documents"; for the older formulas, the replies of Redis to EXPLAINSCORE.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from typing import Final

@@ -6,8 +6,6 @@ vocabulary that match it. A prefix finds them by binary search; the others test 
 Source: Manning, Raghavan and Schütze, sections 3.2 and 3.3.
 """
 
-from __future__ import annotations
-
 import heapq
 import re
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """The syntax tree of a query. Each class shows an example of its syntax."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple

@@ -5,8 +5,6 @@ design ``of`` by the pairs of old and new text in ``replace``. It fails ``level`
 message that contains ``says``.
 """
 
-from __future__ import annotations
-
 import tomllib
 from pathlib import Path
 from typing import NamedTuple

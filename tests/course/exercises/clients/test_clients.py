@@ -1,7 +1,5 @@
 """Client exercises: solutions pass, mistakes and cheats fail, and rules agree with the checker."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from pathlib import Path

@@ -7,8 +7,6 @@ Sentinel's design loses writes under some faults, so arbitrary faults would fail
 Each episode therefore keeps the guarantees that the task lists under "You can rely on this".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Final
 

@@ -1,7 +1,5 @@
 """The levels of the exercise on monitors: which runs they have, and the report of a failure."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ The requests of the student's code are those that ``clients/library.py`` lists, 
 reply is an array with one JSON text, which the peer gives with ``("answer", connection, json)``.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Callable, Iterator

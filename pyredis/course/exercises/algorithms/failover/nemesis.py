@@ -6,8 +6,6 @@ then draws the next one. Each fault becomes an ordinary step of the run's scenar
 therefore be repeated without the nemesis.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from random import Random

@@ -5,8 +5,6 @@ ask, and when. So a run already stops at the command or the announcement that is
 *stale* if it lacks more of the client's acknowledged writes than a failover may lose.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Collection, Iterator
 from functools import partial

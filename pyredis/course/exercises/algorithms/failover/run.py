@@ -1,7 +1,5 @@
 """A simulation of three servers, a client, and monitors that run a student's file."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any, Final

@@ -1,7 +1,5 @@
 """The checker of one run: it applies the rules to each step, and keeps the record of the run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, NoReturn
 

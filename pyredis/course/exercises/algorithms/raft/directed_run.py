@@ -9,8 +9,6 @@ does nothing if the current state does not allow it. So any subsequence of the m
 which makes shrinking easy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Final, NamedTuple

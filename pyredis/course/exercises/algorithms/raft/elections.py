@@ -4,8 +4,6 @@ For each variable, the rules say both when it must change and that it changes at
 Where the paper leaves a choice, a comment names the design that needs it.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.course.exercises.algorithms.raft.rule import (

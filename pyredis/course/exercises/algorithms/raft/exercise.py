@@ -5,8 +5,6 @@ found no critical problem, a run of a group or of servers. A problem is *critica
 or prevents progress.
 """
 
-from __future__ import annotations
-
 import inspect
 import textwrap
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ A fault chooses its targets only when it begins, so that it can choose the curre
 fault has its own seed, so shrinking can remove one fault without changing the others.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from enum import StrEnum

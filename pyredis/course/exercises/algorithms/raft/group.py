@@ -3,8 +3,6 @@
 No server runs here, so no extension of the built-in Raft can hide a mistake in the rules.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Final

@@ -5,8 +5,6 @@ phase, each bare majority in turn is cut off from the rest, and must elect a lea
 Finally the whole group must keep its leader, and the clients' history must be linearizable.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import combinations
 from typing import Final

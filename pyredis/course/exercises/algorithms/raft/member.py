@@ -4,8 +4,6 @@ Any driver can use it like the built-in class. It passes each call to ``library.
 report against the contract, and shows the step to the checker.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Any, Final, NamedTuple
 

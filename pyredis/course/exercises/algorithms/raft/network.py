@@ -4,8 +4,6 @@ It carries whole messages, each with a delay of its own, so they can overtake ea
 fault it also loses and repeats them. That is harsher than TCP, and is what the paper assumes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from random import Random

@@ -5,8 +5,6 @@ index and term determine the log up to that entry, and each new leader has all e
 announced as committed.
 """
 
-from __future__ import annotations
-
 from random import Random
 from typing import Final, NamedTuple
 

@@ -4,8 +4,6 @@ Reads go through the log, like writes. A command is a function and a number, suc
 The number makes it unique, and is also the value that a write stores.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 They leave open when a leader sends which entries, so ``next_index`` is checked only by its results.
 """
 
-from __future__ import annotations
-
 from typing import Final
 
 from pyredis.course.exercises.algorithms.raft.library import common_length

@@ -1,7 +1,5 @@
 """A broken rule as text: what led to it, the call with all its fields, and the state around it."""
 
-from __future__ import annotations
-
 import reprlib
 from collections.abc import Iterator, Sequence
 from itertools import groupby

@@ -4,8 +4,6 @@ A rule's ``place`` refers to Ongaro and Ousterhout, "In Search of an Understanda
 Algorithm (Extended Version)", 2014. The task lists each rule with the sentence that it has here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum, IntEnum, auto
 from typing import Final, NamedTuple

@@ -1,7 +1,5 @@
 """The moves of the directed runs: an opening for each situation, and random moves after it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 from typing import Final, NamedTuple

@@ -4,8 +4,6 @@ This is ``pyredis up raft --rules`` in virtual time: the same driver, extensions
 Each call is still checked, and the lab also checks the data and the clients' histories.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any, Final, cast

@@ -3,8 +3,6 @@
 Votes and acknowledgments are counted from the messages, so no rule relies on a student's tally.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple

@@ -4,8 +4,6 @@ A student's class need not report its decisions, so they are inferred from its c
 Every message is an event with all its fields, since a heartbeat can be the cause of a failure too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from random import Random
 from typing import TYPE_CHECKING, Final, NamedTuple

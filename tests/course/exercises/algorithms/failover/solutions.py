@@ -1,7 +1,5 @@
 """Right monitors with the design of the lessons, and wrong ones that lack a part of it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import cache, partial
 from pathlib import Path

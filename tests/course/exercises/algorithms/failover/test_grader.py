@@ -1,7 +1,5 @@
 """The grader of own-failover accepts right monitors, and explains what wrong ones do."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 from itertools import product

@@ -1,7 +1,5 @@
 """Grades a Raft only up to its first failure, which is all that the tests need."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import NamedTuple, cast
 

@@ -4,8 +4,6 @@ The mistakes are those that the paper warns of, that teaching assistants of cour
 list in their guides, and that have been reported against libraries.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from tests.course.exercises.algorithms.raft.solutions import (

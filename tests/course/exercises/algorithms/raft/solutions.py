@@ -1,7 +1,5 @@
 """Right solutions of own-raft: three of independent design, and variants that the paper allows."""
 
-from __future__ import annotations
-
 import inspect
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The grader of own-raft accepts all that the paper allows, and names the rule of each mistake."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The server runs the designs that the task allows, also under loads that the grader leaves out."""
 
-from __future__ import annotations
-
 from typing import Any, cast
 
 import pytest
