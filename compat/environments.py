@@ -8,6 +8,7 @@ is imported into this process.
 ``python -m compat.environments`` installs the release of Redis with which replies are compared.
 """
 
+import functools
 import json
 import multiprocessing
 import os
@@ -24,12 +25,15 @@ from pathlib import Path
 from typing import Final
 
 from pyredis import local
+from pyredis.protocol.specs.releases import NEWEST, RELEASES, Release
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 INSTALL_S: Final = 900.0
 RUN_S: Final = 3600
 REFERENCE: Final = "8.8.0"
-"""The release of Redis that pyredis announces, and with which its replies are compared."""
+"""The newest release of Redis that conda-forge has. Replies are compared with it."""
+REFERENCE_VARIABLE: Final = "PYREDIS_REFERENCE"
+"""Names a ``redis-server`` that takes the place of that release in all comparisons."""
 
 _FOLDER_OF_A_COPY: Final = re.compile(r"/(?:test_asyncio|asyncio|_async|_sync)/")
 
@@ -48,6 +52,11 @@ def reference_command() -> tuple[str, ...]:
 def new_server(program: local.Program, *options: str) -> local.LocalServer:
     """Return a server without snapshots, in the UTC time zone; it is not started yet."""
     return local.LocalServer("--save", "", *options, program=program, env={"TZ": "UTC"})
+
+
+def like_reference() -> tuple[str, str]:
+    """Return the option with which pyredis announces the release of the reference."""
+    return "--announced-version", reference_release().name
 
 
 def process_pool(workers: int) -> ProcessPoolExecutor:
@@ -155,6 +164,8 @@ def distinct_test(case: str) -> str:
 
 def installed_reference() -> str | None:
     """Return the path of the reference if it is in the cache or on PATH. Installs nothing."""
+    if chosen := os.environ.get(REFERENCE_VARIABLE):
+        return chosen
     folder = _cache_path() / f"redis-server-{REFERENCE}"
     if is_installed(folder, [f"redis-server={REFERENCE}"]):
         return str(folder / "bin" / "redis-server")
@@ -163,8 +174,17 @@ def installed_reference() -> str | None:
         return None
     version = subprocess.run([path, "--version"], capture_output=True, text=True).stdout
     series = REFERENCE.rpartition(".")[0]
-    # pyredis announces the same release, and may be installed under the name of redis-server.
+    # pyredis can announce the same release, and may be installed under the name of redis-server.
     return path if f" v={series}." in version and "pyredis" not in version else None
+
+
+@functools.cache
+def reference_release() -> Release:
+    """Return the release of the reference, which pyredis announces when it is compared."""
+    version = REFERENCE
+    if chosen := os.environ.get(REFERENCE_VARIABLE):
+        version = subprocess.check_output([chosen, "--version"], text=True).partition(" v=")[2]
+    return RELEASES.get(".".join(version.split(".")[:2]), NEWEST)
 
 
 def redis_server(version: str = REFERENCE) -> str:

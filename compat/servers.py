@@ -23,7 +23,7 @@ from compat.differential.propagation import FeedTap, Propagated, ReplicaTap
 from compat.differential.recipes import CLEANUP, DEFAULTS, inside
 from compat.differential.sequences import CLIENTS_MAX, Argv
 from compat.differential.undefined import is_defined
-from compat.environments import new_server, redis_server
+from compat.environments import new_server, redis_server, reference_release
 from compat.replies import Incomplete, parse
 from pyredis import local
 from pyredis.base.interfaces.machine import Address
@@ -87,6 +87,7 @@ class Leader:
         self.follow_time()
         config = Config(stands_in=True)
         config.enable_debug_command = "yes"
+        config.announced_version = reference_release().name
         self.engine = Engine(config, self.clock, random.Random(seed), command_table())
         self.node = DataNode(self.engine)
         self.engine.host = _VirtualSleepHost(self.clock)
@@ -290,9 +291,13 @@ class Follower:
             raise
 
     def _start(self, program: local.Program) -> None:
-        options = [word for name, value in OPTIONS.items() for word in (f"--{name}", value)]
+        options = [word for name, value in self._options() for word in (f"--{name}", value)]
         self._use(self._resources.enter_context(new_server(program, *options)))
         self._stream = self._resources.enter_context(ReplicaTap(self.port))
+
+    def _options(self) -> list[tuple[str, str]]:
+        own = [("announced-version", reference_release().name)] if self.ours else []
+        return [*OPTIONS.items(), *own]
 
     def _use(self, server: local.Process) -> None:
         """Open all connections to a server."""
@@ -392,7 +397,7 @@ class RaftLeader(Follower):
         super().__init__("pyredis with Raft", local.STAND_IN, ours=True)
 
     def _start(self, program: local.Program) -> None:
-        lines = [f"{name} {value}" for name, value in OPTIONS.items()] + ["raft-log-max-size 4mb"]
+        lines = [f"{name} {value}" for name, value in self._options()] + ["raft-log-max-size 4mb"]
         self._group = self._resources.enter_context(local.LocalRaftGroup(directives=lines))
         self._use(self._group.primary())
 

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
-from pyredis.protocol.specs.releases import NEWEST
+from compat.environments import reference_release
 
 NAMES: Final = Path(__file__).with_name("redis-commands.txt")
 _INFO_FIELDS: Final = "name arity flags first last step categories tips key_specs".split()
@@ -42,7 +42,8 @@ def names() -> list[tuple[str, str]]:
 @cache
 def in_reference() -> frozenset[str]:
     """Return the names of the commands that the reference has."""
-    return frozenset(name for name, since in names() if since[0].isdigit() and NEWEST.has(since))
+    has = reference_release().has
+    return frozenset(name for name, since in names() if since[0].isdigit() and has(since))
 
 
 def plain(reply: Any) -> Any:
@@ -68,7 +69,8 @@ def info_facts(reply: Any) -> dict[str, Any]:
 def docs_facts(reply: Any) -> dict[str, Any]:
     """Return the facts in the reply of COMMAND DOCS for one command, in RESP3."""
     ((name, docs),) = plain(reply).items()
-    docs["history"] = [since for since, _ in docs.get("history", ()) if NEWEST.has(since.decode())]
+    has = reference_release().has
+    docs["history"] = [since for since, _ in docs.get("history", ()) if has(since.decode())]
     docs["arguments"] = _arguments(docs)
     docs["complexity"] = sorted(set(FORMULA.findall(docs.get("complexity", b""))))
     own = ("complexity",) if docs["group"] == b"array" else ()  # that of another data structure
@@ -79,7 +81,7 @@ def _arguments(parent: dict[str, Any]) -> list[dict[str, Any]]:
     return [
         _without(each, ("summary", "deprecated_since")) | {"arguments": _arguments(each)}
         for each in parent.get("arguments", ())
-        if NEWEST.has(each.get("since", b"0").decode())
+        if reference_release().has(each.get("since", b"0").decode())
     ]
 
 

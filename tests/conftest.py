@@ -130,7 +130,9 @@ def both(real_redis: RedisProcess) -> Iterator[DifferentialClient]:
         real("CLIENT", "KILL", "TYPE", kind)
     real("FLUSHALL")
     real("CONFIG", "RESETSTAT")
-    yield DifferentialClient(real, new_client())
+    yield DifferentialClient(
+        real, new_client(announced_version=environments.reference_release().name)
+    )
     real.close()
 
 

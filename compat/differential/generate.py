@@ -50,9 +50,10 @@ from compat.differential.values import (
     SOURCES,
     WORDS,
 )
+from compat.environments import reference_release
 from compat.specs import in_reference
 from pyredis.protocol.specs.registry import Entry
-from pyredis.protocol.specs.releases import NEWEST, VALKEY_ONLY
+from pyredis.protocol.specs.releases import VALKEY_ONLY
 from pyredis.protocol.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
@@ -260,7 +261,7 @@ class Generator:
 
 
 def _is_newer(argument: Argument) -> bool:
-    return bool(argument.since) and not NEWEST.has(argument.since)
+    return bool(argument.since) and not reference_release().has(argument.since)
 
 
 def _types_of_group(group: str) -> Sequence[str]:

@@ -8,7 +8,7 @@ except in the lines of databases, whose form some clients rely on.
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from pyredis.protocol.specs.releases import NEWEST, Release, numbers
+from pyredis.protocol.specs.releases import NEWEST, Release
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -51,7 +51,7 @@ def as_announced(text: str, engine: Engine) -> str:
     release = engine.release
     if release is NEWEST:
         return text
-    is_valkey = release.product == "valkey" and numbers(release.version) >= (8, 0)
+    is_valkey = release.is_valkey("8.0")
     sections = []
     for section in text.removesuffix("\r\n").split("\r\n\r\n"):
         title, *lines = section.split("\r\n")

@@ -112,8 +112,8 @@ def acl_getuser(ctx: NodeContext, name: bytes) -> Reply:
 
 
 def _selector(ctx: NodeContext, selector: Selector) -> dict[bytes, Reply]:
-    # Redis has no such field, so it appears only if it says something, or as in Valkey 9.1.
-    has_databases = selector.databases is not None or ctx.engine.release.name == "valkey-9.1"
+    # Redis has no such field, so it appears only if it says something, or as since Valkey 9.1.
+    has_databases = selector.databases is not None or ctx.engine.release.is_valkey("9.1")
     databases = selector.describe_databases() or b"alldbs"
     return {
         b"commands": selector.describe_commands(),

@@ -37,6 +37,7 @@ _IN_VALKEY: Final = {
     **dict.fromkeys(("HTTL", "HPTTL", "HEXPIRETIME", "HPEXPIRETIME", "HGETEX", "HSETEX"), "9.0"),
     "HGETDEL": "9.1",
     "MSETEX": "9.1",
+    **dict.fromkeys(("DELEX", "INCREX", "XACKDEL", "XDELEX"), "9.2"),
 }
 
 _STACK_MODULES: Final = {
@@ -93,22 +94,26 @@ class Release(NamedTuple):
         """Return whether the release has what Redis added in the version ``since``."""
         return numbers(since) <= numbers(self.redis_version)
 
+    def is_valkey(self, since: str) -> bool:
+        """Return whether this is a release of Valkey, and at least the version ``since``."""
+        return self.product == "valkey" and numbers(since) <= numbers(self.version)
+
     def has_command(self, name: str, since: str) -> bool:
         """Return whether the release has a command, given the name and version of its spec."""
         if self is NEWEST:
             return True
         listed = name if name in _IN_VALKEY else name.partition(" ")[0]
         if self.product == "valkey" and listed in _IN_VALKEY:
-            return numbers(_IN_VALKEY[listed]) <= numbers(self.version)
+            return self.is_valkey(_IN_VALKEY[listed])
         return listed not in VALKEY_ONLY and self.has(since)
 
 
 NEWEST: Final = Release("redis", REDIS_VERSION)
 
 _OLDER: Final[dict[Product, str]] = {
-    "redis": "8.6.2 8.4.0 8.2.3 8.0.2 7.4.7 7.2.4 7.0.15 6.2.14 6.0.20",
+    "redis": "8.10.0 8.8.0 8.6.2 8.4.0 8.2.3 8.0.2 7.4.7 7.2.4 7.0.15 6.2.14 6.0.20",
     "stack": "7.4.7 7.2.4 6.2.14",
-    "valkey": "9.1.0 9.0.0 8.1.0 8.0.0 7.2.5",
+    "valkey": "9.2.2 9.1.0 9.0.0 8.1.0 8.0.0 7.2.5",
 }
 RELEASES: Final = {
     release.name: release

@@ -12,11 +12,13 @@ SAMPLES = ("get", "waitaof", "httl", "json.get", "delex", "increx", "arget", "de
 @pytest.mark.parametrize(
     ("release", "shown"),
     [
-        ("8.8", " ".join(SAMPLES)),
+        ("8.12", " ".join(SAMPLES)),
+        ("8.8", "get waitaof httl json.get delex increx arget"),
         ("8.4", "get waitaof httl json.get delex"),
         ("7.4", "get waitaof httl"),
         ("7.0", "get"),
         ("stack-7.2", "get waitaof json.get"),
+        ("valkey-9.2", "get waitaof httl delex increx delifeq"),
         ("valkey-9.0", "get waitaof httl delifeq"),
         ("valkey-8.1", "get waitaof"),
     ],
@@ -51,12 +53,13 @@ def test_a_replica_runs_commands_that_its_clients_do_not_see() -> None:
 @pytest.mark.parametrize(
     ("options", "redis_version", "valkey_version"),
     [
-        ({}, "8.8.0", None),
+        ({}, "8.12.2", None),
         ({"version": 7}, "7.4.7", None),
         ({"version": "6.2.6"}, "6.2.14", None),
-        ({"version": (8, 10)}, "8.8.0", None),
+        ({"version": (8, 10)}, "8.10.0", None),
+        ({"version": (8, 14)}, "8.12.2", None),
         ({"version": 7, "server_type": "redis-stack"}, "7.4.7", None),
-        ({"server_type": "valkey"}, "7.2.4", "9.1.0"),
+        ({"server_type": "valkey"}, "7.2.4", "9.2.2"),
         ({"version": 8, "server_type": "valkey"}, "7.2.4", "8.1.0"),
     ],
 )

@@ -44,7 +44,7 @@ def run(*arguments: str) -> subprocess.CompletedProcess[str]:
 def test_version_and_help_are_printed() -> None:
     version = run("--version")
     assert version.returncode == 0
-    assert version.stdout.startswith("Redis server v=8.8.")
+    assert version.stdout.startswith("Redis server v=8.12.")
     usage = run("--help")
     assert usage.returncode == 0
     assert "Usage: pyredis-server" in usage.stdout
