@@ -64,6 +64,7 @@ class Scope:
         self.is_cluster = False
         self.is_raft = False
         self.config: list[NodeDirective] = []
+        self.default_count = 0  # of the first directives, which ``set defaults`` has put there
         self.loads: list[Load] = []
         self.colocated: dict[str, tuple[str, ...]] = {}  # the members of each ``host`` statement
         self.actors: set[str] = set()  # the names of connections, as w1 in ``n1/w1: GET k``

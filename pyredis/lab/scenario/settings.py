@@ -9,6 +9,8 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
+from pyredis.config.redis_values import REDIS_VALUES
+from pyredis.config.table import BY_NAME
 from pyredis.lab.scenario.load_options import parse_load_option
 from pyredis.lab.scenario.scope import NodeDirective, Scope, monitored
 from pyredis.lab.scenario.tokenizer import Words
@@ -102,6 +104,8 @@ def parse_set(scope: Scope, words: Words) -> None:
         _set_on_groups(scope, name, _option_value(scope, name, words))
     elif name in _CLIENT_SETTINGS:
         _set_on_clients(scope, name, words.rest())
+    elif name == "defaults":
+        _set_defaults(scope, words.next("redis or pyredis").lower())
     elif name == "election-timeout":
         if not scope.is_raft:
             scope.fail(f"a Raft group for '{name}'")
@@ -111,9 +115,32 @@ def parse_set(scope: Scope, words: Words) -> None:
             scope.fail(f"a cluster for '{name}'")
         _add_directive(scope, scope.known_nodes(), f"cluster-node-timeout {_milliseconds(words)}")
     else:
-        # An HA extension needs the same value on the data nodes and on their Sentinels.
-        servers = scope.servers() if name.startswith("ha-") else scope.known_nodes()
-        _add_directive(scope, servers, " ".join([name, *words.rest()]))
+        _add_directive(scope, _servers_with(scope, name), " ".join([name, *words.rest()]))
+
+
+def _servers_with(scope: Scope, directive: str) -> Iterable[str]:
+    """Return the servers on which ``set`` changes a directive."""
+    # An HA extension needs the same value on the data nodes and on their Sentinels.
+    return scope.servers() if directive.startswith("ha-") else scope.known_nodes()
+
+
+def safe_defaults() -> dict[str, str]:
+    """Return pyredis' own value of each directive in which a simulated server follows Redis."""
+    return {name: BY_NAME[name].kind.written(BY_NAME[name].default) for name in REDIS_VALUES}
+
+
+def _set_defaults(scope: Scope, whose: str) -> None:
+    """Choose the defaults. They come first in the files, so the scenario's own lines win."""
+    if whose not in ("redis", "pyredis"):
+        scope.fail("redis or pyredis", whose)
+    values = safe_defaults() if whose == "pyredis" else {}
+    directives = [
+        NodeDirective(server, f"{name} {value}", scope.line)
+        for name, value in values.items()
+        for server in _servers_with(scope, name)
+    ]
+    scope.config[: scope.default_count] = directives
+    scope.default_count = len(directives)
 
 
 def _set_on_clients(scope: Scope, name: str, value: list[str]) -> None:
