@@ -23,6 +23,7 @@ from compat.specs import plain
 from pyredis.cluster.server.commands import command_table
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.table import BY_NAME
+from pyredis.protocol.specs import left_out
 from pyredis.protocol.specs.synopsis import Argument, arguments
 from pyredis.server.launch import USAGE
 
@@ -97,6 +98,8 @@ MISSING_GLOBALS: Final = frozenset(
 
 NOT_IN_REDIS: Final = {
     "Redis 8.10": "cluster-bus-port-protected-mode",
+    "Redis 8.12": "tls-groups",
+    "Redis 8.12 or Valkey 9.2": " ".join(left_out.DIRECTIVES),
     "Older releases, or test builds": "io-threads-do-reads enable-debug-assert",
     "Redis' search module": """
         search-default-dialect search-default-scorer search-max-prefix-expansions

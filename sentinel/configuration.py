@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.config.config import ConfigError, LineError, SentinelLine
 from pyredis.config.kinds import quoted
+from pyredis.protocol.specs import left_out
 from pyredis.sentinel.model.instances import Instance, node_name
 from pyredis.sentinel.model.names import canonical_ip, is_ip
 from pyredis.sentinel.model.settings import PORT_MAX, GroupSettings, Periods
@@ -130,6 +131,11 @@ def _switch(attribute: str, noun: str = "option") -> Callable[[_Context, str], N
         return text.lower() == "yes"
 
     return _global(attribute, parse)
+
+
+def _tls_verify_hostnames(context: _Context, text: str) -> None:
+    if text.lower() != "no":
+        raise ConfigError(left_out.PEER_NAMES.refusal)
 
 
 def _my_id(context: _Context, text: str) -> None:
@@ -257,6 +263,11 @@ _GLOBALS: Final = {
         _switch("announce_hostnames"),
         "yes/no",
         "Whether host names are given to clients and replicas. Default: no.",
+    ),
+    "tls-verify-hostnames": Directive(
+        _tls_verify_hostnames,
+        "no",
+        "Certificates are checked only against the CA. The default of Redis 8.12, yes, is refused.",
     ),
 }
 DIRECTIVES: Final = {

@@ -210,8 +210,10 @@ def _configure(ctx: ClusterContext, option: bytes, value: bytes) -> None:
             except ValueError:
                 syntax_error()
             migrations.on_view_changed()
-        case b"SLOT-INFO" | b"CAPA":
-            pass  # Redis sizes its tables by the first, and defines no value of the second.
+        case b"CAPA":
+            pass  # Redis defines no value of it.
+        case _ if ctx.session.trusted:
+            pass  # A source only gives hints, such as the sizes of tables, and releases add more.
         case _:
             raise Error(b"ERR Unknown option %b" % option)
 

@@ -294,6 +294,12 @@ ROWS: Final = (
         "pyredis has its own prose, and Valkey's options",
         _spec,
     ),
+    Row(
+        ("CONFIG GET",),
+        "event classes beside A",
+        "Redis before 8.12 omits n, o and c",
+        lambda argv, expected, got: argv[1:] == [b"GET", b"notify-keyspace-events"],
+    ),
     Row(("HELP",), "help texts", "pyredis has its own", _help),
     Row(
         ("COMMAND GETKEYS", "COMMAND GETKEYSANDFLAGS"),

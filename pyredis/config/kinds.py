@@ -245,6 +245,24 @@ class Text(Kind[str]):
         return [] if self.unset_by_empty and not value else super().lines(name, value, default)
 
 
+class LeftOut(Text):
+    """The value of a directive of a feature that pyredis lacks, which must not turn it on."""
+
+    several_words = True
+
+    def __init__(self, refusal: str, allowed: Sequence[str] | None) -> None:
+        """`allowed` has the values that leave the feature off, or is None if all do."""
+        super().__init__(unset_by_empty=True)
+        self.refusal = refusal
+        self.allowed = allowed
+
+    def parse(self, words: Sequence[str], current: str) -> str:
+        value = " ".join(words)
+        if self.allowed is not None and value.lower() not in self.allowed:
+            raise ConfigError(self.refusal)
+        return value
+
+
 class Directory(Text):
     """The value of `dir`. CONFIG REWRITE always writes it, even if it is the default."""
 
@@ -314,7 +332,7 @@ class SlotMetrics(Kind[frozenset[str]]):
 class KeyEvents(Kind[frozenset[str]]):
     """The flags of notify-keyspace-events, as a set of letters. `A` is stored expanded."""
 
-    all_classes = "g$lshzxetda"
+    all_classes = "g$lshzxetdba"
     _letters = frozenset(all_classes + "nocKEmSTIV")
 
     def parse(self, words: Sequence[str], current: frozenset[str]) -> frozenset[str]:
@@ -326,15 +344,13 @@ class KeyEvents(Kind[frozenset[str]]):
         return letters
 
     def show(self, value: frozenset[str]) -> str:
-        """Format the flags in canonical order. As in Redis, `A` hides `n`, `o` and `c`."""
-        if value >= frozenset(self.all_classes):
-            return "A" + "".join(letter for letter in "KEmSTIV" if letter in value)
-        return "".join(letter for letter in self.all_classes + "nocKEmSTIV" if letter in value)
+        """Format the flags in canonical order."""
+        classes = "".join(letter for letter in self.all_classes if letter in value)
+        others = "".join(letter for letter in "nocKEmSTIV" if letter in value)
+        return ("A" if classes == self.all_classes else classes) + others
 
     def written(self, value: frozenset[str]) -> str:
-        """Format the flags for a file, including those that `show` omits, so none is lost."""
-        shown = self.show(value)
-        return quoted(shown + "".join(each for each in "noc" if each in value - set(shown)))
+        return quoted(self.show(value))
 
 
 class SavePoint(NamedTuple):

@@ -6,13 +6,14 @@ no second declaration. A directive's name is its attribute name with hyphens for
 import time the rows are moved from the class into `TABLE`, leaving only the annotations. The values
 are stored in instances of `pyredis.config.config.Config`.
 
-Names, defaults and ranges follow Redis 8.8; `compat/omissions.py` lists the directives that are
+Names, defaults and ranges follow Redis 8.12; `compat/omissions.py` lists the directives that are
 missing. A directive only stores a value; the component that reads it defines its effect. If the
 effect differs from Redis, or there is none, the directive's `note` says so.
 """
 
 from collections.abc import Mapping
 from enum import Enum
+from itertools import starmap
 from types import MappingProxyType
 from typing import Any, Literal, NamedTuple, TypedDict, Unpack, get_args
 
@@ -34,6 +35,7 @@ from pyredis.config.kinds import (
     Integer,
     KeyEvents,
     Kind,
+    LeftOut,
     Members,
     Memory,
     MemoryOrPercent,
@@ -51,6 +53,7 @@ from pyredis.config.kinds import (
     Text,
     YesNo,
 )
+from pyredis.protocol.specs import left_out
 from pyredis.protocol.specs.releases import NEWEST, RELEASES
 
 Supervision = Literal["upstart", "systemd", "auto", "no"]
@@ -421,9 +424,10 @@ class Settings:
     )
     rdbchecksum: bool = yes_no(default=True, change=AT_START)
     rdb_version: int = number(10, 9, 12, note="The format version in which snapshots are written.")
-    rdb_version_check: Literal["strict"] = choice(
-        "strict",
-        note="All published versions are read, also those of Redis. A later one is refused.",
+    rdb_version_check: Literal["strict", "relaxed"] = choice(
+        "relaxed",
+        note="A format newer than this server is read if all its content is known. `strict`, the "
+        "default of Valkey, refuses it. Redis' and Valkey's known formats are read in any case.",
     )
     rdb_save_incremental_fsync: bool = yes_no(default=True)
     rdb_del_sync_files: bool = yes_no(default=False)
@@ -649,6 +653,9 @@ class Settings:
     tls_ciphersuites: str = optional(
         note="Needs Python 3.15 or later; before that, it is an error if tls-port is set."
     )
+    tls_groups: str = optional(
+        note="Needs Python 3.15 or later; before that, it is an error if tls-port is set."
+    )
     tls_prefer_server_ciphers: bool = yes_no(default=False)
     tls_session_caching: bool = yes_no(default=True)
     tls_session_cache_size: int = number(20 * _KB, note=_OPENSSL_CACHE)
@@ -669,7 +676,16 @@ def _rows() -> tuple[Directive, ...]:
     return tuple(rows)
 
 
-TABLE: tuple[Directive, ...] = _rows()
+def _left_out_row(name: str, feature: left_out.Feature) -> Directive:
+    """Return the row for a directive of a feature that pyredis lacks."""
+    allowed = feature.switches.get(name)
+    default = feature.tuning[name] if allowed is None else allowed[0]
+    effect = "No effect" if allowed is None else "Accepted only if it is off"
+    kind, note = LeftOut(feature.refusal, allowed), f"{effect}: {feature.refusal}."
+    return Directive(kind, default, name.replace("-", "_"), name, hidden=True, note=note)
+
+
+TABLE: tuple[Directive, ...] = (*_rows(), *starmap(_left_out_row, left_out.DIRECTIVES.items()))
 BY_NAME: Mapping[str, Directive] = MappingProxyType(
     {name: row for row in TABLE for name in (row.name, *row.aliases)}
 )

@@ -53,6 +53,7 @@ from pyredis.engine.sessions.session import (
 )
 from pyredis.protocol.requests import ProtocolError
 from pyredis.protocol.resp import NO_REPLY, Error, encode_into
+from pyredis.protocol.specs.left_out import BLESS, feature_of
 
 if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
@@ -102,11 +103,24 @@ def admit(engine: Engine, session: Session, argv: list[bytes]) -> tuple[Entry | 
         # A web page can make a browser send HTTP here, with commands hidden in the body.
         abort_attack(engine, session)
         return None, NO_REPLY
+    if entry is None and session.trusted and skips_left_out(engine, argv):
+        return None, NO_REPLY
     error = request_error(entry, argv)  # an unknown command, or a wrong number of arguments
     if error is not None:
         return entry, _reject(engine, session, entry, error)
     assert entry is not None
     return entry, check(engine, session, entry, argv)
+
+
+def skips_left_out(engine: Engine, argv: list[bytes]) -> bool:
+    """Return whether an unknown command of a primary or an AOF leaves the data as it is.
+
+    Such a command is skipped, with a warning.
+    """
+    if feature_of(argv) is not BLESS:
+        return False
+    engine.log("warning", f"BLESS is skipped, so its key can be evicted: {BLESS.refusal}.")
+    return True
 
 
 def check(engine: Engine, session: Session, entry: Entry, argv: list[bytes]) -> Any:

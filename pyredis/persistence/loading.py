@@ -76,6 +76,7 @@ class Loading:
             drop_before_ms,
             checks=loader.verifies_checksums and not engine.switches.checksums_ignored,
             strict=engine.config.sanitize_dump_payload == "yes",
+            reads_newer=engine.config.rdb_version_check == "relaxed",
         )
         self.total_bytes = file.size if file is not None else 0
         self.loaded_bytes = 0
@@ -254,6 +255,8 @@ def log_summary(engine: Engine, dataset: Dataset) -> None:
             engine.log("notice", f"Key loaded with a warning: {_shown(name)}: {warning}")
     if warnings:
         engine.log("notice", f"Keys of the RDB file corrected while loading: {len(warnings)}.")
+    for caveat in dataset.caveats:
+        engine.log("warning", caveat)
     for what in sorted(dataset.lost):
         engine.log("warning", f"Skipped data of the search module: {what}. No key is affected.")
     counts = f"keys loaded: {dataset.keys}, keys expired: {dataset.expired}"

@@ -18,7 +18,7 @@ from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.encoding import Encoder, Source, Truncated
 from pyredis.persistence.functions import Policy
 from pyredis.persistence.rdb.format import CHECKSUM_BYTES, FUNCTION, FUNCTION_PRE_RELEASE
-from pyredis.persistence.rdb.payload import is_valid_payload
+from pyredis.persistence.rdb.payload import INVALID_PAYLOAD, is_valid_payload
 from pyredis.protocol.resp import Error
 from pyredis.scripting.run import Script
 from pyredis.scripting.shebang import BAD_NAME, is_name, parse_flags, read_library
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from pyredis.scripting.sandbox import Sandbox
 
 _VERSION_BYTES: Final = 2
-_INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
 
 
 @dataclass(frozen=True, slots=True, eq=False, repr=False)
@@ -134,7 +133,7 @@ class Libraries:
         Raises Error, and changes nothing, if the payload is invalid or a library cannot be added.
         """
         if not is_valid_payload(payload):
-            raise Error(_INVALID_PAYLOAD)
+            raise Error(INVALID_PAYLOAD)
         self.put_all(_texts(payload[: -_VERSION_BYTES - CHECKSUM_BYTES]), policy)
 
     def put_all(self, texts: list[bytes], policy: Policy) -> None:

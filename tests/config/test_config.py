@@ -15,6 +15,7 @@ from pyredis.config.config import (
     Settings,
 )
 from pyredis.config.kinds import decode, encode
+from pyredis.protocol.specs import left_out
 from tests.support import RedisProcess, WireClient
 
 FAILED = "CONFIG SET failed (possibly related to argument '{}') - {}"
@@ -34,7 +35,7 @@ def test_the_table_is_consistent() -> None:
     config = Config()
     for row in TABLE:
         assert getattr(config, row.attribute) == row.default
-        assert row.attribute in Settings.__annotations__
+        assert row.attribute in Settings.__annotations__ or row.name in left_out.DIRECTIVES
         if row.name not in ("dir", "replicaof", "shutdown-on-sigint", "shutdown-on-sigterm"):
             words = row.kind.show(row.default).split() if row.kind.several_words else None
             again = row.kind.parse(words or [row.kind.show(row.default)], row.default)
@@ -142,13 +143,15 @@ def test_multi_word_values_are_parsed() -> None:
     assert config.client_output_buffer_limit.normal == BufferLimit(0, 0, 0)
     config.set([("notify-keyspace-events", "KEA"), ("shutdown-on-sigint", "now NOSAVE")])
     assert config.show("notify-keyspace-events") == "AKE"
-    assert config.notify_keyspace_events == frozenset("g$lshzxetdaKE")
+    assert config.notify_keyspace_events == frozenset("g$lshzxetdbaKE")
+    config.set([("notify-keyspace-events", "KEAn")])
+    assert config.show("notify-keyspace-events") == "AnKE"
     assert config.shutdown_on_sigint == {"now", "nosave"}
     assert config.show("shutdown-on-sigint") == "nosave now"
 
 
 VALUES = {
-    "notify-keyspace-events": ["Elgm", "n", "An", "AnmKE", "Kx", "KEA ", ""],
+    "notify-keyspace-events": ["Elgm", "n", "A", "AmKE", "Kx", "KEA ", ""],
     "maxmemory-clients": ["50", "50%", "0%", "101%", "-5", "-5%", "%", "+5%", "1mb", "0"],
     "maxmemory": ["1gb", "mb", "-1", "99999999999999999999", "1tb", "0"],
     "save": ["9 1", "9 1  8 1", "", "9", "0 1", "1 0", "1 -1", "9 1 ", "+9 1", "9 2147483647"],

@@ -164,14 +164,14 @@ def test_a_checksum_of_zero_is_not_verified() -> None:
     assert client("RESTORE", "k", 0, seal(b"\0\1v")[:-8] + bytes(8)) == b"OK"
     assert client("GET", "k") == b"v"
     assert client("RESTORE", "l", 0, seal(b"\0\1v")[:-8] + bytes(7) + b"\1") == BAD_FOOTER
-    assert client("RESTORE", "l", 0, seal(b"\0\1v", 200)[:-8] + bytes(8)) == BAD_FOOTER
+    assert client("RESTORE", "l", 0, seal(b"\0\1v", 2000)[:-8] + bytes(8)) == BAD_FOOTER
 
 
 def test_bad_version_or_checksum_is_rejected(both: DifferentialClient) -> None:
     good = seal(b"\0\1v")
     for payload in (b"", b"x", good[:9], good[:-1], good + b"x", good[:-1] + b"x"):
         assert both("RESTORE", "k", 0, payload) == BAD_FOOTER
-    assert both("RESTORE", "k", 0, seal(b"\0\1v", 200)) == BAD_FOOTER
+    assert both("RESTORE", "k", 0, seal(b"\0\1v", 2000)) == BAD_FOOTER
     for version in (1, 9, 10):
         assert both("RESTORE", "k", 0, seal(b"\0\1v", version), "REPLACE") == b"OK"
 

@@ -112,7 +112,7 @@ def test_valkey_payload_is_restored(client: EngineClient) -> None:
     hash_with_ttl = b"\x16\1\1f\1v" + LATE
     assert client("RESTORE", "k", 0, seal(hash_with_ttl, 80)) == b"OK"
     assert client("HPEXPIRETIME", "k", "FIELDS", 1, "f") == [LATE_MS]
-    for version in (0, 16, 79, 83, 200):
+    for version in (0, 1000):
         reply = client("RESTORE", "k", 0, seal(b"\0\1v", version), "REPLACE")
         assert reply == b"ERR DUMP payload version or checksum are wrong"
 
@@ -155,10 +155,9 @@ def test_released_entries_are_pending_without_a_consumer() -> None:
 @pytest.mark.parametrize(
     ("head", "record", "words"),
     [
-        (REDIS_8, b"\x1d\1k\0\0", "a hash with a template"),
         (REDIS_8, b"\xf3\1abcd\2\1\0\0\1k\1v", "key metadata of a module"),
         (REDIS_8, b"\x07\1k\x81" + (0x98F0B2FA5D16C803).to_bytes(8, "big") + b"\0", "the module"),
-        (REDIS_8, b"\x21\1k\0", "unknown value type 33"),
+        (REDIS_8, b"\x30\1k\0", "unknown value type 48"),
         (VALKEY, b"\x17\1k\0", "a hash of paths"),
         (VALKEY, b"\x18\1k\0", "a set whose members have TTLs"),
         (VALKEY, b"\x19\1k\0", "unknown value type 25"),
@@ -177,14 +176,11 @@ def test_unsupported_value_is_rejected_with_its_type_and_key(
 @pytest.mark.parametrize(
     ("head", "record", "words"),
     [
-        (REDIS_8, b"\xf2\1\1\1f", "a hash template"),
         (REDIS_8, b"\xf0\1k\0", "unknown opcode 240"),
         (VALKEY, b"\xf3\1k\0", "a slot that is being imported"),
         (b"REDIS0009", b"\xc9\1k\0", "data compressed as a whole"),
-        (b"REDIS0016", b"", "cannot read RDB format version 16"),
         (b"REDIS0080", b"", "cannot read RDB format version 80"),
         (b"VALKEY011", b"", "cannot read RDB format version 11"),
-        (b"VALKEY083", b"", "cannot read RDB format version 83"),
     ],
 )
 def test_unsupported_record_is_rejected_with_its_name(

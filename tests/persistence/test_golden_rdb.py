@@ -34,7 +34,7 @@ def read(version: int, kind: int, body: str) -> Any:
 def test_golden_bytes_decode_to_the_expected_value(
     version: int, kind: int, body: str, expected: Any
 ) -> None:
-    for later in range(version, 16):
+    for later in range(version, 18):
         value = read(later, kind, body)
         assert type_of(value).to_json(value, plain_text) == expected
 

@@ -232,7 +232,7 @@ def test_full_disk_keeps_the_previous_file(tmp_path: Path) -> None:
     [
         (lambda data: data[:-20], "Short read or OOM loading DB"),
         (lambda data: data[:-1] + bytes([data[-1] ^ 1]), "RDB CRC error"),
-        (lambda data: b"REDIS0042" + data[9:], "Can't handle RDB format version 42"),
+        (lambda data: b"REDIS0082" + data[9:], "Can't handle RDB format version 82"),
     ],
 )
 def test_invalid_file_stops_the_server(tmp_path: Path, damage: Any, phrase: str) -> None:

@@ -491,7 +491,7 @@ def test_large_value_in_small_chunks_is_not_parsed_repeatedly(client: EngineClie
         (b"REDIS00", "unexpected end", 0, None),
         (b"RESID0010", "wrong signature", 0, None),
         (b"REDIS00x0", "wrong signature", 0, None),
-        (b"REDIS0016", "version 16", 0, None),
+        (b"REDIS0080", "version 80", 0, None),
         (b"REDIS0000", "version 0", 0, None),
         (file(b"\0\1a\1v")[:-1], "unexpected end", 14, None),
         (file(b"\0\1a\1v")[:12], "unexpected end", 9, b"a"),

@@ -45,7 +45,7 @@ def test_every_value_type_written_by_redis_is_accepted(
         (SMALL[:-28], "unexpected end of data"),
         (SMALL[:-1] + b"x", "wrong checksum at offset 85"),
         (b"hello, world", "wrong signature"),
-        (sealed(version=16), "format version 16"),
+        (sealed(version=80), "format version 80"),
         (sealed(b"\xfe\0", b"\0\1a\1b", b"\x63\1k"), "type 99 at offset 16 in key b'k'"),
         (sealed(b"\2\1s\2\1a\1a"), "duplicate"),
         (b"", "unexpected end of data"),

@@ -20,8 +20,6 @@ from pyredis.protocol.specs.registry import CommandGroup, first
 command = CommandGroup("generic", acl="keyspace")
 
 _BUSY_KEY: Final = "BUSYKEY Target key name already exists."
-_INVALID_PAYLOAD: Final = "ERR DUMP payload version or checksum are wrong"
-_BAD_FORMAT: Final = "ERR Bad data format"
 
 _COMPLEXITY: Final = (
     "O(N*M) to decode N elements of M bytes each, and O(1) to store the key. A string is one "
@@ -154,15 +152,17 @@ def _restore(
 
 def _decode(ctx: NodeContext, payload: bytes) -> Value:
     """Return the value in a payload. Raises Error if the payload is invalid."""
-    if not payloads.is_valid_payload(payload, checks=not ctx.engine.switches.checksums_ignored):
-        raise Error(_INVALID_PAYLOAD)
+    checks = not ctx.engine.switches.checksums_ignored
+    reads_newer = ctx.config.rdb_version_check == "relaxed"
+    if not payloads.is_valid_payload(payload, checks=checks, reads_newer=reads_newer):
+        raise Error(payloads.INVALID_PAYLOAD)
     try:
         value = payloads.restore(payload, ctx.config, strict=_is_strict(ctx))
     except RdbError as error:
         ctx.engine.log("warning", f"RESTORE: {error}")
-        raise Error(_BAD_FORMAT) from None
+        raise Error(payloads.BAD_FORMAT) from None
     if value is None:
-        raise Error(_BAD_FORMAT)
+        raise Error(payloads.BAD_FORMAT)
     return value
 
 

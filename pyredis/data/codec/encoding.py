@@ -173,7 +173,7 @@ def _ignore(warn: str) -> None:
 class Source:
     """A cursor over RDB data. Its read methods advance ``pos``, and raise Truncated at the end."""
 
-    __slots__ = ("data", "pos", "strict", "warn")
+    __slots__ = ("data", "pos", "strict", "templates", "warn")
 
     def __init__(
         self,
@@ -193,6 +193,7 @@ class Source:
         self.pos = pos
         self.strict = strict
         self.warn = warn
+        self.templates: dict[int, list[bytes]] = {}  # the field names that a file's hashes share
 
     def report_inconsistency(self, what: str, *, repairable: bool = True) -> None:
         """Report an inconsistency in the data, described by ``what``.

@@ -14,7 +14,9 @@ are:
     F1, F2, F3, F4               integer of 16, 24, 32, 64 bits, little-endian
 
 The back length is stored in groups of seven bits, most significant first. All bytes but the first
-have the top bit set.
+have the top bit set. Three sizes fill their groups exactly, such as 16,383. Most releases give them
+a leading zero group, but Redis 8.8 and 8.10 and Valkey 9.1 left it out, and at first could not read
+it. Both forms are read here, and ``is_portable`` lets a writer avoid those sizes.
 
 Encoding and decoding cost O(bytes), a fraction of a microsecond per entry. The common entries
 (short strings, integers up to 127) use lookup tables.
@@ -37,6 +39,8 @@ _DIGITS_MAX: Final = 20
 _ZERO: Final = ord("0")
 _INT64_MAX: Final = (1 << 63) - 1
 _INT64_MIN: Final = -(1 << 63)
+_FULL_SIZES: Final = frozenset((1 << bits) - 1 for bits in (14, 21, 28))
+_FULL_LENGTHS: Final = frozenset(size - 5 for size in _FULL_SIZES)  # without the string's header
 
 _BACKS: Final = tuple(bytes((size,)) for size in range(128))
 # The header and the back length of a short string, by its length: ``text.join`` puts it between.
@@ -139,6 +143,11 @@ def back_bytes(size: int) -> int:
     return 4 if size < 268435455 else 5
 
 
+def is_portable(strings: Iterable[bytes]) -> bool:
+    """Return whether all releases agree on the form of a listpack with these strings."""
+    return _FULL_LENGTHS.isdisjoint(map(len, strings))
+
+
 def texts(entries: Sequence[Entry]) -> Sequence[bytes]:
     """Return ``entries`` with integers converted to decimal strings."""
     if int not in map(type, entries):
@@ -187,7 +196,10 @@ def _reader(as_strings: bool) -> Read[Entry]:
                     start = pos + 5
                     stop = start + int.from_bytes(data[pos + 1 : start], "little")
                 entries.append(data[start:stop])
-                pos = stop + back_bytes(stop - pos)
+                size = stop - pos
+                pos = stop + back_bytes(size)
+                if size in _FULL_SIZES and data[stop : stop + 1] == b"\x7f":
+                    pos -= 1  # the form without the zero group
             else:
                 if head == 0xF2:
                     number = _ENTRY_24.unpack_from(data, pos)[0] >> 8

@@ -4,7 +4,7 @@ import math
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from itertools import accumulate, chain, islice
+from itertools import accumulate, chain, groupby, islice
 from typing import TYPE_CHECKING, ClassVar, Final
 
 from pyredis.data.codec import blocks, codes, listpack
@@ -20,12 +20,11 @@ if TYPE_CHECKING:
 _PLAIN, _PACKED = 1, 2  # the two kinds of nodes in LIST_OF_NODES
 _NODE_BYTES: Final = 8192
 _BATCH: Final = 8192  # elements that are encoded at once
-_PLAIN_BYTES: Final = 1 << 30  # no listpack takes larger elements
 _DEQUE_BLOCK: Final = 64  # the elements in one block of a CPython deque
 
 
 def _encode_list(value: List, encoder: Encoder) -> Iterator[bytes]:
-    if type(value.items) is list and max(map(len, value.items), default=0) < _PLAIN_BYTES:
+    if type(value.items) is list and listpack.is_portable(value.items):
         nodes = [_packed_node(listpack.encode_entries(value.items), encoder)]
     else:
         nodes = []
@@ -36,13 +35,13 @@ def _encode_list(value: List, encoder: Encoder) -> Iterator[bytes]:
 
 
 def _list_nodes(items: list[bytes], encoder: Encoder) -> Iterator[bytes]:
-    """Yield nodes of up to _NODE_BYTES, or with a single element."""
-    if max(map(len, items)) >= _PLAIN_BYTES:
-        for item in items:
-            if len(item) < _PLAIN_BYTES:
-                yield from _list_nodes([item], encoder)
+    """Yield listpacks of about _NODE_BYTES, and a plain node for each larger element."""
+    if max(map(len, items)) >= _NODE_BYTES:
+        for is_large, run in groupby(items, lambda item: len(item) >= _NODE_BYTES):
+            if is_large:
+                yield from (encode_length(_PLAIN) + encoder.string(item) for item in run)
             else:
-                yield encode_length(_PLAIN) + encoder.string(item)
+                yield from _list_nodes(list(run), encoder)
         return
     entries = listpack.encode_entries(items)
     offsets = list(accumulate(map(len, entries), initial=0))

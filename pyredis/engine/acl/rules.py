@@ -30,6 +30,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.protocol.glob import compile_glob, compile_union, ends_with_star
 from pyredis.protocol.quoting import quote
+from pyredis.protocol.specs import left_out
 from pyredis.protocol.specs.families import ARRAYS, FAMILIES, VECTOR_SETS
 from pyredis.protocol.specs.keys import FINDERS, find_keys, has_keys, named_databases
 
@@ -286,6 +287,8 @@ class Selector:
             self._add_channels(rule[1:])
         elif rule[:1] in (b"+", b"-"):
             self._change_commands(rule[:1] == b"+", word[1:])
+        elif word.startswith(b"role="):
+            raise RuleError(left_out.ROLES.refusal)
         else:
             raise RuleError(SYNTAX)
 
@@ -312,7 +315,9 @@ class Selector:
         self.channels.setdefault(pattern, compile_glob(pattern))
 
     def _change_commands(self, allow: bool, name: bytes) -> None:
-        if name[:1] == b"@":
+        if name in left_out.BY_COMMAND:
+            pass  # The rule is only recorded, so that the users of another server load.
+        elif name[:1] == b"@":
             names = self._vocabulary.categories.get(name[1:])
             if names is None:
                 raise UnknownCommandError

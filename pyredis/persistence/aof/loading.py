@@ -43,6 +43,7 @@ from pyredis.persistence.loading import (
     progress_line,
 )
 from pyredis.persistence.rdb.format import SIGNATURES
+from pyredis.persistence.rdb.payload import BAD_FORMAT, INVALID_PAYLOAD
 from pyredis.persistence.store import StoreError, free_name, store
 
 if TYPE_CHECKING:
@@ -361,6 +362,8 @@ class _FileReplay:
         engine = self._engine
         session = self._session
         entry = engine.table.find_propagated(argv)
+        if entry is None and general.skips_left_out(engine, argv):
+            return
         if entry is None:
             shown = argv[0].decode("utf-8", "backslashreplace")
             raise AofError(f"Unknown command '{shown}' reading the append only file {self._name}")
@@ -381,8 +384,11 @@ class _FileReplay:
     def _log_errors(self, before: dict[str, int]) -> None:
         """Log the errors of replayed commands, which had succeeded when they were first run.
 
-        Raises AofError if propagation-error-behavior is "panic".
+        Raises AofError if a payload cannot be read, or if propagation-error-behavior is "panic".
         """
+        replies = b"".join(self._session.out)  # that of EXEC contains those of its commands
+        if any(f"-{error}\r\n".encode() in replies for error in (INVALID_PAYLOAD, BAD_FORMAT)):
+            raise AofError(f"The append only file {self._name} has a payload that cannot be read")
         names = [
             name for name, count in _failures(self._engine).items() if count != before.get(name, 0)
         ]

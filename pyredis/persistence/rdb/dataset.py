@@ -13,17 +13,21 @@ from pyredis.base import starting
 from pyredis.data.codec.module_data import module_name, module_version
 from pyredis.data.structures.limits import Limits
 from pyredis.persistence.indexes import INDEXES_MODULE_ID, SavedIndexes
+from pyredis.persistence.rdb.dialects import is_newer
 from pyredis.persistence.rdb.format import (
     Aux,
     FunctionCode,
+    Header,
     Key,
     KeyBatch,
     ModuleAux,
     RdbError,
     SelectDb,
     UnreadableError,
+    VersionError,
 )
 from pyredis.persistence.rdb.reader import Reader
+from pyredis.protocol.specs.left_out import BLESS
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database, Value
@@ -54,6 +58,7 @@ class Dataset:
 
     __slots__ = (
         "aux",
+        "caveats",
         "dbs",
         "expired_keys",
         "functions",
@@ -71,6 +76,7 @@ class Dataset:
         self.expired_keys: list[tuple[int, bytes]] = []  # skipped because already expired
         self.skipped_keys: list[bytes] = []  # skipped because they are empty collections
         self.warnings: dict[bytes, str] = {}  # by key: what was corrected or dropped
+        self.caveats: list[str] = []  # sentences for the log, about the file as a whole
         self.lost: set[str] = set()  # descriptions of the search module's data that was skipped
 
     @property
@@ -131,8 +137,6 @@ class Dataset:
 class Loader:
     """A builder of a ``Dataset`` from an RDB file. Call ``feed`` per chunk, then ``finish``."""
 
-    __slots__ = ("_contents", "_count", "_dataset", "_drop_before_ms", "_index", "reader")
-
     def __init__(
         self,
         limits: Limits,
@@ -141,15 +145,18 @@ class Loader:
         *,
         checks: bool = True,
         strict: bool = False,
+        reads_newer: bool = True,
     ) -> None:
         """Create a loader for a server with the given number of ``databases``.
 
         Keys that expire before ``drop_before_ms`` are skipped; a replica passes ``NEVER`` to keep
-        them. See ``Reader`` for ``checks`` and ``strict``.
+        them. See ``Reader`` for ``checks`` and ``strict``. ``reads_newer`` admits RDB versions that
+        are newer than all known ones.
 
         Raises RdbError if ``databases`` is 0.
         """
         self.reader = Reader(limits, checks=checks, strict=strict)
+        self._reads_newer = reads_newer
         self._count = databases
         self._drop_before_ms = drop_before_ms
         self._dataset = Dataset()
@@ -172,6 +179,11 @@ class Loader:
             self._take(event)
         if not self.reader.done:
             self.reader.finish()  # raises the error that has followed these events
+        if self.reader.blessed:
+            self._dataset.caveats.append(
+                f"Keys that BLESS protected: {self.reader.blessed}. They are loaded, but can be "
+                f"evicted, since {BLESS.refusal}."
+            )
         return self._dataset
 
     def _take(self, event: object) -> None:
@@ -187,6 +199,13 @@ class Loader:
             self._dataset.functions.append(event.code)
         elif isinstance(event, ModuleAux):
             self._take_module_data(event)
+        elif isinstance(event, Header) and is_newer(event.version):
+            if not self._reads_newer:
+                raise VersionError(event.version)
+            self._dataset.caveats.append(
+                f"The RDB format version {event.version} is newer than this server. The data was "
+                "loaded, since all its types and records are known."
+            )
 
     def _take_module_data(self, event: ModuleAux) -> None:
         dataset = self._dataset

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
 MAGIC: Final = b"REDIS"
 MAGIC_VALKEY: Final = b"VALKEY"
 """The signature of Valkey 9 and later, followed by a three-digit version."""
+MAGIC_COMPRESSED: Final = b"VCS"
+"""Begins a file that Valkey has compressed as a whole (``rdbcompression lz4``)."""
 SIGNATURES: Final = (MAGIC, MAGIC_VALKEY)
 HEADER_BYTES: Final = 9
 CHECKSUM_BYTES: Final = 8
@@ -33,6 +35,8 @@ CHECKSUM_SINCE: Final = 5
 
 OPCODES: Final = 200
 KEY_FLAGS: Final = 220  # Dragonfly's
+KEY_BLESSED: Final = 241
+HASH_TEMPLATE: Final = 242
 KEY_METADATA: Final = 243
 SLOT_INFO: Final = 244
 FUNCTION: Final = 245

@@ -26,6 +26,7 @@ from pyredis.data.datatypes.packed import KINDS, LOAD_ERRORS, Listpack, pack
 from pyredis.data.datatypes.registry import find_module_type
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
+from pyredis.persistence.rdb.compact_hashes import read_template
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
 from pyredis.persistence.rdb.format import (
     AUX,
@@ -36,8 +37,10 @@ from pyredis.persistence.rdb.format import (
     EXPIRY_S,
     FREQUENCY,
     FUNCTION,
+    HASH_TEMPLATE,
     HEADER_BYTES,
     IDLE,
+    KEY_BLESSED,
     KEY_METADATA,
     MODULE_AUX,
     OPCODES,
@@ -86,6 +89,7 @@ class _KeyPrefixes(NamedTuple):
     idle_s: int | None = None
     frequency: int | None = None
     has_metadata: bool = False
+    is_blessed: bool = False
 
 
 _NO_PREFIXES: Final = _KeyPrefixes()
@@ -124,6 +128,7 @@ class Reader:
         self.offset = 0
         self.total_bytes = total_bytes
         self.warnings: dict[bytes, str] = {}
+        self.blessed = 0  # the keys that have lost the protection of BLESS
         self._limits = limits
         self._checks = checks
         self._details = details
@@ -131,6 +136,7 @@ class Reader:
         self._loaders = _CHECKING_LOADERS if packs else _STRICT_LOADERS if strict else _LOADERS
         self._packs = packs
         self._dialect: Dialect = dialect_of(1)
+        self._templates: dict[int, list[bytes]] = {}
         self._crc = 0
         self._pending: list[bytes] = []
         self._pending_bytes = 0
@@ -177,6 +183,7 @@ class Reader:
         """Parse all complete records in the buffer and return their events."""
         data = b"".join(self._pending)
         source = Source(data, strict=self._strict, warn=self._warn)
+        source.templates = self._templates
         self._at = needed = 0
         try:
             if not self.version:
@@ -359,6 +366,7 @@ class Reader:
         """Parse again from ``start`` and raise ValueError at the first duplicate key."""
         seen = set(islice(self._run, held))
         source = Source(data, start, strict=False)
+        source.templates = self._templates
         while True:
             self._at = source.pos
             while (code := source.byte()) >= OPCODES:
@@ -391,6 +399,7 @@ class Reader:
                 raise Unsupported("key metadata of a module cannot be read")
             value = _packed(self._dialect.decode(code, source, self._limits), source)
             self._add(name, value, prefixes, self.offset + start)
+        self.blessed += prefixes.is_blessed
         self._prefixes = _NO_PREFIXES
 
     def _read_prefix(
@@ -409,6 +418,8 @@ class Reader:
             return prefixes._replace(frequency=source.byte())
         if code not in self._dialect.prefixes:
             return None
+        if code == KEY_BLESSED:
+            return prefixes._replace(is_blessed=True)
         if code == KEY_METADATA:
             for _ in range(source.count(5)):
                 source.take(4)
@@ -429,7 +440,7 @@ class Reader:
         if value is None and not module_id:
             value = self._dialect.decode(code, source, self._limits)
         self._latest = self._name, value
-        expiry_ms, idle_s, frequency, _ = prefixes
+        expiry_ms, idle_s, frequency, *_ = prefixes
         offset, size = self.offset + start, source.pos - start
         key = Key(self._name, value, expiry_ms, idle_s, frequency, offset, code, size, module_id)
         self._events.append(key)
@@ -448,7 +459,7 @@ class Reader:
 
     def _add(self, name: bytes, value: Value | None, prefixes: _KeyPrefixes, offset: int) -> None:
         """Add a parsed key to the current ``KeyBatch``, or emit a ``Key`` event if it is empty."""
-        expiry_ms, idle_s, frequency, _ = prefixes
+        expiry_ms, idle_s, frequency, *_ = prefixes
         if value is not None:
             if name in self._run:
                 raise ValueError("duplicate key")
@@ -475,6 +486,9 @@ class Reader:
             event = Aux(source.string(), source.string(), offset)
             self._apply_to_previous_key(event)
             self._events.append(event)
+            return
+        elif code == HASH_TEMPLATE and self._dialect.has_templates:
+            read_template(source)
             return
         elif code == FUNCTION:
             event = FunctionCode(source.string(), offset)

@@ -13,22 +13,20 @@ converted to a hash table, a duplicate is always an error.
 """
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from pyredis.data.codec import codes
+from pyredis.data.codec import codes, listpack
 from pyredis.data.codec.encoding import Source, Unsupported, unknown
-from pyredis.data.datatypes.base import Decoder
+from pyredis.data.datatypes.base import CollectionType, DataType, Decoder
 from pyredis.data.datatypes.registry import DECODERS
 from pyredis.data.structures.limits import Limits
+from pyredis.persistence.rdb import compact_hashes
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Value
 
 _UNREADABLE: Final = {
-    29: "a hash with a template",
-    30: "a hash with a template",
-    31: "a hash with a template",
-    32: "a hash with a template",
+    codes.COMPRESSED_BITMAP: "a compressed bitmap",
 }
 
 _BLOCKS: Final = {
@@ -45,6 +43,13 @@ _BLOCKS: Final = {
     codes.HASH_TTLS_LISTPACK_EARLY: "Hash listpack",
     codes.HASH_TTLS_LISTPACK: "Hash listpack",
 }  # the names used in Redis' "integrity check failed" messages
+
+_WITHOUT_LISTPACK: Final = {
+    codes.HASH_LISTPACK: codes.HASH,
+    codes.HASH_TTLS_LISTPACK: codes.HASH_TTLS,
+    codes.SET_LISTPACK: codes.SET,
+    codes.ZSET_LISTPACK: codes.ZSET,
+}
 
 Decode = Callable[[int, Source, Limits], "Value | None"]
 """``decode(kind, source, limits)``: read a value of an RDB type; None for an empty collection.
@@ -75,4 +80,15 @@ def decoding(decoders: Mapping[int, Decoder], names: Mapping[int, str]) -> Decod
     return decode
 
 
-decode_value: Final = decoding(DECODERS, _UNREADABLE)
+decode_value: Final = decoding({**DECODERS, **compact_hashes.DECODERS}, _UNREADABLE)
+
+
+def portable_type(record: DataType[Any], value: Value, kind: int) -> int:
+    """Return the RDB type ``kind``, unless some releases would misread that listpack of ``value``.
+
+    The value is then stored element by element. A stream has no such form.
+    """
+    if kind not in _WITHOUT_LISTPACK or not isinstance(record, CollectionType):
+        return kind
+    is_portable = all(map(listpack.is_portable, record.columns(value)))
+    return kind if is_portable else _WITHOUT_LISTPACK[kind]

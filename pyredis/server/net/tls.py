@@ -151,7 +151,7 @@ def user_names(certificate: Mapping[str, Any], field: str) -> list[bytes]:
 
 
 def _restrict(context: ssl.SSLContext, config: Config) -> None:
-    """Apply ``tls-protocols``, ``tls-ciphers`` and ``tls-ciphersuites`` to a context."""
+    """Limit a context to the configured protocols, ciphers and groups for key exchange."""
     wanted = config.tls_protocols.lower().split() or ["tlsv1.2", "tlsv1.3"]
     if any(word not in _VERSIONS for word in wanted):
         raise TLSError(f"Invalid tls-protocols specified: {config.tls_protocols}")
@@ -169,6 +169,11 @@ def _restrict(context: ssl.SSLContext, config: Config) -> None:
         if set_ciphersuites is None:
             raise TLSError("tls-ciphersuites cannot be set with this version of Python")
         set_ciphersuites(config.tls_ciphersuites)
+    if config.tls_groups:
+        set_groups = getattr(context, "set_groups", None)  # since Python 3.15
+        if set_groups is None:
+            raise TLSError("tls-groups cannot be set with this version of Python")
+        set_groups(config.tls_groups)
 
 
 @contextlib.contextmanager
