@@ -98,7 +98,10 @@ def admit(engine: Engine, session: Session, argv: list[bytes]) -> tuple[Entry | 
     # A trusted session is the primary, or the AOF that is being loaded. Its commands are looked up
     # by their original names, even if this server has renamed or disabled them.
     table = engine.table
-    entry = table.find_propagated(argv) if session.trusted else table.find_shown(argv)
+    try:
+        entry = table.find_propagated(argv) if session.trusted else table.find_shown(argv)
+    except MemoryError:  # The first use of a family of commands imports it.
+        return None, _reject(engine, session, None, Error(SHORTAGE))
     if entry is None and argv[0].lower() in HTTP_COMMANDS:
         # A web page can make a browser send HTTP here, with commands hidden in the body.
         abort_attack(engine, session)
@@ -374,11 +377,11 @@ def drain(engine: Engine, session: Session, requests_min: int = 0) -> None:
 
 def _execute_large(engine: Engine, session: Session, argv: list[bytes], size_bytes: int) -> None:
     """Run a large request. If there is no room for it, the gates refuse it as a write."""
-    engine.on_large_request(size_bytes)
+    engine.on_large_request(session, size_bytes)
     try:
         execute(engine, session, argv)
     finally:
-        engine.on_large_request(0)
+        engine.on_large_request(session, 0)
 
 
 def _reject_protocol_error(engine: Engine, session: Session, error: ProtocolError) -> None:

@@ -112,8 +112,8 @@ class Hooks:
         self.flags_of: Callable[[Entry, list[bytes]], frozenset[str]] = _flags_of
         self.on_memory_limit: Job = lambda: None  # called when a command has used up the headroom
         # Called with the size of a large request before it runs, and with 0 after it.
-        self.on_large_request: Callable[[int], None] = lambda size_bytes: None
-        self.on_much_input: Job = lambda: None  # The shell calls it after each ``COVERED_BYTES``.
+        self.on_large_request: Callable[[Session, int], None] = lambda session, size_bytes: None
+        self.on_input: Callable[[int], None] = lambda size_bytes: None  # called by the shell
         # A handler calls this before it adds far more than its request holds. Raises an OOM error.
         self.require_room: Callable[[int], None] = lambda size_bytes: None
         self.require_index_room: Callable[[Iterable[list[bytes]]], None] = lambda requests: None

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, ClassVar
 from pyredis.engine.acl.enforcer import AclEnforcer
 from pyredis.engine.acl.users import Acl
 from pyredis.engine.memory.accounting import MemoryAccounting
+from pyredis.engine.memory.admission import Admission
 from pyredis.engine.memory.eviction import Evictor
 from pyredis.engine.memory.meter import MemoryMeter
 from pyredis.node.cluster_compatibility import CompatibilitySampler
@@ -146,6 +147,7 @@ class DataNode(Node):
         self.accounting = MemoryAccounting(engine.ks, engine.clock)
         self.memory = MemoryMeter(engine, self.accounting)
         self.evictor = Evictor(engine, self.accounting, self.memory)
+        self.admission = Admission(engine, self.evictor)
         self.child = ChildManager(engine)
         self.search = Search(engine, self.memory)
         self.saver = self.saver_class(
@@ -160,7 +162,7 @@ class DataNode(Node):
             engine, self.aof, lambda: self.scripting.libraries, self.search
         )
         engine.cron_jobs.append(self.start_due_child)
-        self.scripting = Scripting(engine, self.enforcer, self.saver, self.evictor)
+        self.scripting = Scripting(engine, self.enforcer, self.saver, self.admission)
         self.sampler = CompatibilitySampler(engine, self.scripting)
         self.replication = Replication(engine, self.saver, self.loader, self.aof)
         self.link_users.append(self.replication)

@@ -36,4 +36,4 @@ class Snapshot(NamedTuple):
         """Free the data of a copy. A keyspace is a reference cycle, so nothing else would."""
         for db in self.keyspace.dbs:
             db.clear()
-        self.keyspace.dbs.clear()
+        self.keyspace.dismantle()

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from pyredis.engine.acl.enforcer import AclEnforcer
     from pyredis.engine.context import Context
     from pyredis.engine.engine import Engine
-    from pyredis.engine.memory.eviction import Evictor
+    from pyredis.engine.memory.admission import Admission
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
     from pyredis.scripting.arithmetic import RandomNumbers
@@ -103,12 +103,12 @@ class Scripting:
     """The scripting state of one engine: script cache, function libraries and running script."""
 
     def __init__(
-        self, engine: Engine, enforcer: AclEnforcer, saver: Saver, evictor: Evictor
+        self, engine: Engine, enforcer: AclEnforcer, saver: Saver, admission: Admission
     ) -> None:
         self.engine = engine
         self.enforcer = enforcer
         self._saver = saver
-        self._evictor = evictor
+        self._admission = admission
         self.scripts: dict[bytes, CachedScript] = {}
         self.evicted_scripts = 0
         self.run: ScriptRun | None = None
@@ -343,8 +343,8 @@ class Scripting:
                 raise Error(READONLY)
             if self._saver.denies_writes:
                 raise Error(MISCONF)
-            if self._evictor.refusal is not None and not allows_oom(flags):
-                raise Error(self._evictor.refusal)
+            if (refusal := self._admission.why_refused(caller)) and not allows_oom(flags):
+                raise Error(refusal)
         if gates and GateOrder.LINK in gates and "allow-stale" not in flags:
             raise Error(MASTERDOWN)
 
@@ -379,7 +379,7 @@ class Scripting:
 
     def _gates(self) -> tuple[Gate, ...]:
         """Return the server's admission checks, with the OOM check replaced by that for scripts."""
-        full = self._evictor.out_of_memory
+        full = self._admission.out_of_memory
         return tuple(
             [self._out_of_memory if gate == full else gate for gate in self.engine.gates.callbacks]
         )
@@ -389,10 +389,10 @@ class Scripting:
     ) -> Error | None:
         """Apply the OOM check, using the state at script start. A script that wrote is exempt."""
         run = self.run
-        refusal = self._evictor.refusal
-        if refusal is None or run is None or run.wrote or allows_oom(run.script.flags):
+        if run is None or run.wrote or allows_oom(run.script.flags):
             return None
-        return Error(refusal) if "denyoom" in entry.spec.flags else None
+        refusal = self._admission.why_refused(run.caller)
+        return Error(refusal) if refusal and "denyoom" in entry.spec.flags else None
 
     # The running script
 

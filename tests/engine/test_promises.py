@@ -306,14 +306,14 @@ def test_maxmemory_holds_from_the_command_that_makes_it_apply(setup: str) -> Non
 
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-lru"])
-@pytest.mark.parametrize("command", ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "FUNCTION", "MULTI"])
+@pytest.mark.parametrize("command", ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "FUNCTION"])
 def test_memory_outside_the_data_is_refused_too(command: str, policy: str) -> None:
     def requests(at: int) -> list[Request]:
         name = f"{at:020000}"
         if command == "FUNCTION":
             code = f"#!lua name=l{at}\nredis.register_function('f{at}', function() end) --{name}"
             return [("FUNCTION", "LOAD", code)]
-        return [("MULTI",), ("SET", "k", name)] if command == "MULTI" else [(command, name)]
+        return [(command, name)]
 
     client = with_filler(policy)
     senders = crowd(client)

@@ -15,6 +15,7 @@ from typing import Final
 
 from pyredis.engine import general
 from pyredis.engine.context import Context
+from pyredis.engine.limits import SHORTAGE
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import (
     NO_REPLY,
@@ -72,6 +73,7 @@ def exec_(ctx: NodeContext) -> Reply:
     if len(queue) >= _BULK_COMMANDS_MIN:
         _require_room_in_indexes(ctx, queue)
     reply = Wire([b"*%d\r\n" % len(queue)])
+    result: Reply = None
     unit.time_us = 0
     unit.depth += 1
     try:
@@ -83,11 +85,21 @@ def exec_(ctx: NodeContext) -> Reply:
             ):
                 engine.stats.count_error(problem)
                 encode_into(reply, problem, session.resp3)
-            else:
-                encode_into(reply, general.call(engine, session, entry, argv), session.resp3)
+                continue
+            if not _lacked_memory(result):
+                result = general.call(engine, session, entry, argv)
+            encode_into(reply, result, session.resp3)
     finally:
         unit.depth -= 1
     return reply
+
+
+def _lacked_memory(result: Reply) -> bool:
+    """Return whether the system has refused a command's allocation, which ends the transaction.
+
+    The remaining commands get the same error: after a COPY that has failed, a DEL would lose data.
+    """
+    return isinstance(result, Error) and result.text.startswith(SHORTAGE.encode())
 
 
 def _require_room_in_indexes(ctx: NodeContext, queue: list[tuple[Entry, list[bytes]]]) -> None:

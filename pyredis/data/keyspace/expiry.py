@@ -125,13 +125,12 @@ class ActiveExpire:
 
     def _expire_keys(self, cycle: _Cycle) -> None:
         """Visit the databases in turn, and take pages from each while many keys are expired."""
-        dbs = self.ks.dbs
+        dbs = self.ks.dbs_in_turn(self._next_db_index)
         # After a cycle that ran out of time, visit all databases so that none is starved.
-        visits = len(dbs) if self.is_behind else min(DBS_PER_CYCLE, len(dbs))
+        visits = len(dbs) if self.is_behind else DBS_PER_CYCLE
         self.is_behind = False
-        for _ in range(visits):
-            db = dbs[self._next_db_index]
-            self._next_db_index = (self._next_db_index + 1) % len(dbs)
+        for db in dbs[:visits]:
+            self._next_db_index = db.index + 1
             while db.expires:
                 deleted, checked = self._expire_page(db, cycle.page_keys)
                 cycle.deleted += deleted
@@ -174,10 +173,8 @@ class ActiveExpire:
         end_ns = self.clock.monotonic_ns() + budget_ns
         # A field expires when now > deadline, so this is the latest deadline that has passed.
         passed_ms = self.ks.now_ms - 1
-        dbs = self.ks.dbs
-        for _ in dbs:
-            db = dbs[self._next_fields_db_index]
-            self._next_fields_db_index = (self._next_fields_db_index + 1) % len(dbs)
+        for db in self.ks.dbs_in_turn(self._next_fields_db_index):
+            self._next_fields_db_index = db.index + 1
             # ``when`` maps each hash with field TTLs to its deadline, and is usually empty.
             while db.field_deadlines.when and db.field_deadlines.is_due(passed_ms):
                 # This removes the hash with the earliest deadline from ``field_deadlines``.
@@ -221,7 +218,7 @@ class ActiveExpire:
         """
         if not self.enabled or not self.ks.may_expire:
             return
-        for db in self.ks.dbs:
+        for db in self.ks.dbs_in_turn(0):
             due = [(when_ms, key) for key, when_ms in db.expires.items() if db.is_expired(key)]
             for key in self.ks.visible([key for _, key in sorted(due)]):
                 if db.is_expired(key):  # a client woken by an earlier deletion may have changed it

@@ -5,7 +5,9 @@ fields directly, so setting one affects all of them.
 """
 
 from binascii import crc32
+from bisect import bisect_left, insort
 from collections.abc import Callable, Container
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.keyspace import indexes
@@ -22,6 +24,8 @@ if TYPE_CHECKING:
 NO_LIMIT: Final = 1 << 61
 """A number of bytes or nanoseconds that is never reached."""
 
+_NUMBER: Final = attrgetter("index")
+
 
 class Keyspace:
     """All databases of a server and their shared state."""
@@ -30,6 +34,7 @@ class Keyspace:
         "access_policy",
         "broadcast",
         "dbs",
+        "dbs_in_use",
         "dirty",
         "expire_locally",
         "expired",
@@ -132,6 +137,8 @@ class Keyspace:
 
         self.free: Callable[[Value], None] = _drop  # frees a deleted value (``lazyfree.py``)
         self.dbs = [Database(self, index) for index in range(count)]
+        # Those that have keys, or had some lately, in order. Periodic tasks visit no others.
+        self.dbs_in_use: list[Database] = []
 
     def set_time(self, now_ms: int, monotonic_ms: int) -> None:
         """Cache the wall clock and monotonic times, and derive the LRU and LFU clocks."""
@@ -150,9 +157,14 @@ class Keyspace:
         clone.access_policy = self.access_policy
         clone.lfu_decay_time = self.lfu_decay_time
         clone.lru_since = self.lru_since
-        for db in self.dbs:
+        for db in self.dbs_in_use:
             db.copy_to(clone.dbs[db.index])
         return clone
+
+    def dismantle(self) -> None:
+        """Break the reference cycles with the databases, so that they are freed at once."""
+        self.dbs.clear()
+        self.dbs_in_use.clear()
 
     def propagate(
         self,
@@ -190,20 +202,35 @@ class Keyspace:
         self.headroom_bytes = -NO_LIMIT
         self.work_pending = True
 
+    def note_use(self, db: Database) -> None:
+        """Enter a database that gets keys into ``dbs_in_use``."""
+        if not db.is_in_use:
+            db.is_in_use = True
+            insort(self.dbs_in_use, db, key=_NUMBER)
+
+    def dbs_in_turn(self, first_index: int) -> list[Database]:
+        """Return the databases in use from this number on, and then those before it."""
+        at = bisect_left(self.dbs_in_use, first_index, key=_NUMBER)
+        return self.dbs_in_use[at:] + self.dbs_in_use[:at]
+
     def compact(self, steps: int) -> None:
         """Release the memory that deleted keys have left behind; see ``indexes.compact``."""
-        for db in self.dbs:
+        for db in self.dbs_in_use:
             indexes.compact(db, steps)
+            if not db.data and not db.indexes.has_entries():
+                db.is_in_use = False
+                db.ttl_mean_ms = 0.0
+        self.dbs_in_use = [db for db in self.dbs_in_use if db.is_in_use]
 
     def pack_queues(self) -> None:
         """Pack the small collections in all full queues. No handler may hold a value."""
         self.is_packing_due = False
-        for db in self.dbs:
+        for db in self.dbs_in_use:
             db.packer.pack_queue(db)
 
     def pack_cold_values(self) -> None:
         """Do the periodic packing of each database. No handler may hold a value."""
-        for db in self.dbs:
+        for db in self.dbs_in_use:
             if db.data:
                 db.packer.cron(db)
 
@@ -213,14 +240,14 @@ class Keyspace:
         Hot values are packed only if they take more than ``hot_bytes_max`` in all databases.
         """
         hot_bytes = 0
-        for db in self.dbs:
+        for db in self.dbs_in_use:
             if db.data:
                 if db.packer.pack_some(db):
                     return True
                 hot_bytes += db.packer.hot_bytes
         if hot_bytes <= hot_bytes_max:
             return False
-        for db in self.dbs:
+        for db in self.dbs_in_use:
             db.packer.cool_down()
         return True
 

@@ -270,11 +270,11 @@ class MemoryAccounting:
     def current_bytes(self) -> int:
         """Return the size of all keys, values and TTLs.
 
-        O(1), or O(databases + changed keys) if the running command has changed values in place.
+        O(1), or O(changed keys) if the running command has changed values in place.
         """
-        if self._ks.unmeasured:
-            for account in self._accounts:
-                account.measure_changed()
+        for observer in self._ks.unmeasured:
+            if isinstance(observer, MemoryAccount):
+                observer.measure_changed()
         return self.totals.bytes
 
     def _check(self) -> None:

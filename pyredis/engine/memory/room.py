@@ -1,15 +1,4 @@
-"""Whether there is room for a write, judged before it changes anything.
-
-Two things can be lacking:
-
-* Room below ``maxmemory``. A large write is refused if it would not fit even after all eligible
-  keys were evicted. Redis evicts them first, and then the write's own key.
-* Memory of the process, under a limit such as ``ulimit -v``. An allocation that fails in the middle
-  of a command could leave it half done, and unknown to the AOF and the replicas. So writes are
-  refused while the system would not grant a *reserve*. It is large enough for the tables that any
-  small write may have to double, and for the writes until the next check. That comes with the cron,
-  or after ``COVERED_BYTES`` of input or growth, since fast clients can fill it between two crons.
-"""
+"""How much room eviction could make below ``maxmemory``, computed without evicting anything."""
 
 from typing import TYPE_CHECKING, Final
 
@@ -19,57 +8,19 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.meter import MemoryMeter
 
-OOM: Final = "OOM command not allowed when used memory > 'maxmemory'."
-
-COVERED_BYTES: Final = 4 << 20
-
-_RESERVE_MIN_BYTES: Final = 16 << 20
-_RESERVE_SHARE: Final = 3  # The reserve also has a third of the memory that the process uses.
-_COPIES: Final = 2  # that a large write needs while it is stored and propagated
 _TRUSTED_MS: Final = 100  # how long a sum of evictable bytes is used again
 _KEYS_PER_TRUSTED_MS: Final = 100  # ... or longer, so that summing takes a tenth of the time
 
 
 class Room:
-    """The questions that precede a write. ``is_short`` is true while the reserve is lacking."""
+    """Compares a number of bytes with the size of the keys that the policy allows to evict."""
 
-    __slots__ = (
-        "_engine",
-        "_evictable_bytes",
-        "_grown_bytes",
-        "_memory",
-        "_trusted_until_ms",
-        "is_short",
-    )
+    __slots__ = ("_engine", "_evictable_bytes", "_memory", "_trusted_until_ms")
 
     def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
         self._engine = engine
         self._memory = memory
         self._evictable_bytes = self._trusted_until_ms = 0
-        self._grown_bytes = 0  # since the system was last asked
-        self.is_short = False
-
-    def check_reserve(self) -> None:
-        """Ask the system for the reserve, and log it if the answer has changed."""
-        was_short, self.is_short = self.is_short, not self._would_grant(0)
-        if self.is_short and not was_short:
-            self._engine.log("warning", "The system grants no more memory. Writes are refused.")
-        elif was_short and not self.is_short:
-            self._engine.log("warning", "The system grants memory again. Writes are accepted.")
-
-    def is_granted(self, growth_bytes: int) -> bool:
-        """Return whether the system has the memory for a write of this size."""
-        self._grown_bytes += max(growth_bytes, 0)
-        if growth_bytes > 0 and self._grown_bytes >= COVERED_BYTES:
-            if not self._would_grant(_COPIES * growth_bytes):
-                return False
-            self._grown_bytes = 0
-        return True
-
-    def _would_grant(self, more_bytes: int) -> bool:
-        host = self._engine.host
-        reserve_bytes = _RESERVE_MIN_BYTES + host.memory().private_bytes // _RESERVE_SHARE
-        return host.can_allocate(reserve_bytes + more_bytes)
 
     def could_fit(self, growth_bytes: int, *, may_pack: bool) -> bool:
         """Return whether eviction can make room for so many bytes. The accounting must be complete.
@@ -104,7 +55,7 @@ class Room:
     def _sum_volatile_keys(self, enough_bytes: int) -> None:
         engine = self._engine
         total = count = 0
-        for size in (entry_bytes(db, key) for db in engine.ks.dbs for key in db.expires):
+        for size in (entry_bytes(db, key) for db in engine.ks.dbs_in_use for key in db.expires):
             total += size
             count += 1
             if total >= enough_bytes:

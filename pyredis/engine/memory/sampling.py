@@ -56,7 +56,7 @@ class Sampler:
 
     def has_victim(self) -> bool:
         """Return whether the policy allows to evict any of the keys that exist."""
-        return self._may_evict and any(map(self._eligible_keys, self._ks.dbs))
+        return self._may_evict and any(map(self._eligible_keys, self._ks.dbs_in_use))
 
     def is_eligible(self, db: Database, key: bytes) -> bool:
         """Return whether a key exists, and the policy allows to evict it."""
@@ -68,7 +68,7 @@ class Sampler:
 
         ``samples`` keys are drawn from each database.
         """
-        dbs = [db for db in self._ks.dbs if db.data and self._eligible_keys(db)]
+        dbs = [db for db in self._ks.dbs_in_use if db.data and self._eligible_keys(db)]
         if not dbs:
             return None
         if self._order == "random":

@@ -406,7 +406,7 @@ def test_oom_gate_is_removed_when_memory_is_available(client: EngineClient) -> N
     client("SET", "k", "x" * 1000)
     limit(client, used(client) + 500)
     assert client("SET", "k2", "x" * 1000) == b"OK"
-    assert client.engine.gates.callbacks[0] == client.node.evictor.out_of_memory
+    assert client.engine.gates.callbacks[0] == client.node.admission.out_of_memory
     assert client("SET", "k3", "x") == OOM
     assert client("DEL", "k") == 1
     assert client("SET", "k3", "x") == b"OK"
