@@ -1,11 +1,16 @@
 """Large and late imports. Whatever a running server imports, it imports through this module."""
 
 import gc
+import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import cache
 from importlib import import_module
 from typing import Any, Final
+
+from pyredis.base.system.shortage import can_allocate
+
+_IMPORT_BYTES: Final = 8 << 20  # of address space; enough for any one library but numpy
 
 guards: Final[list[Callable[[], AbstractContextManager[None]]]] = []
 """What encloses each such import. ``pyredis.testing`` adds a guard against the mocks of tests."""
@@ -33,6 +38,12 @@ def importing(*, freeze: bool = False, is_guarded: bool = True) -> Iterator[None
 
 @cache
 def load(name: str) -> Any:
-    """Return a module, which the first call imports. Raises ImportError, and then tries again."""
+    """Return a module, which the first call imports.
+
+    Raises ImportError or MemoryError, and then the next call tries again.
+    """
     with importing():
+        # An import that runs out of memory raises any error, and can leave a module half built.
+        if name not in sys.modules and not can_allocate(_IMPORT_BYTES):
+            raise MemoryError
         return import_module(name)

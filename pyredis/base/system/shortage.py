@@ -1,6 +1,20 @@
 """Errors that are no bugs: the system has refused memory, a thread, a descriptor or disk space."""
 
 import os
+import sys
+
+
+def can_allocate(size_bytes: int) -> bool:
+    """Map so much memory, without touching it, and return whether the system has agreed."""
+    if sys.platform == "emscripten":
+        return True  # A browser would really allocate it.
+    import mmap
+
+    try:
+        mmap.mmap(-1, size_bytes, access=mmap.ACCESS_COPY).close()
+    except OSError, OverflowError:
+        return False
+    return True
 
 
 def system_failure(error: BaseException) -> str:

@@ -33,7 +33,7 @@ def table_crc64(data: bytes | memoryview, crc: int) -> int:
 def _fastest() -> Callable[[bytes | memoryview, int], int]:
     try:
         return load("anycrc").Model("CRC64-REDIS").calc  # type: ignore[no-any-return]
-    except ImportError:
+    except ImportError, MemoryError:
         return table_crc64
 
 

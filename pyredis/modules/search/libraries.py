@@ -3,6 +3,7 @@
 from typing import Any, Final
 
 from pyredis.base.starting import load
+from pyredis.modules.numerics import load_numpy
 from pyredis.protocol.resp import Error
 
 PARSER: Final = "pyredis.modules.search.query.parser"  # imports lark
@@ -14,6 +15,8 @@ EDIT_DISTANCE: Final = "rapidfuzz.distance.Levenshtein"
 
 def require(module: str) -> Any:
     """Return a module that depends on the extra. Raises Error if that is not installed."""
+    if module == VECTORS:
+        load_numpy()
     try:
         return load(module)
     except ImportError:

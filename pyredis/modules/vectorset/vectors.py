@@ -11,7 +11,7 @@ from array import array
 from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, Final, NamedTuple
 
-from pyredis.base.starting import load
+from pyredis.modules.numerics import load_numpy
 from pyredis.modules.sketches import to_bytes
 from pyredis.protocol.resp import Error
 
@@ -26,10 +26,7 @@ class _Numpy:
     """Imports numpy on first use. COMMAND, which many clients send, imports this module."""
 
     def __getattr__(self, name: str) -> Any:
-        try:
-            found = vars(self)[name] = getattr(load("numpy"), name)
-        except ImportError:  # in a static site that lacks it
-            raise Error("ERR this command needs the package numpy on the server") from None
+        found = vars(self)[name] = getattr(load_numpy(), name)
         return found
 
 

@@ -2,7 +2,6 @@
 
 import contextlib
 import faulthandler
-import mmap
 import os
 import signal
 import socket
@@ -11,7 +10,7 @@ import time
 from collections.abc import Callable
 
 from pyredis.base.log_levels import LogLevel
-from pyredis.base.system import console, linux, processes, sockets, usage
+from pyredis.base.system import console, linux, processes, shortage, sockets, usage
 from pyredis.base.version import REDIS_VERSION
 from pyredis.engine.host import CpuUse, Crash, Host, MemoryUse
 
@@ -99,12 +98,8 @@ class ProcessHost(Host):
         return MemoryUse(*usage.memory_bytes())
 
     def can_allocate(self, size_bytes: int) -> bool:
-        """Map so much memory, without touching it, and return whether the system has agreed."""
-        try:
-            mmap.mmap(-1, size_bytes, access=mmap.ACCESS_COPY).close()
-        except OSError, OverflowError:
-            return False
-        return True
+        """Return whether the system would grant the process so much more memory."""
+        return shortage.can_allocate(size_bytes)
 
     def cpu(self) -> CpuUse:
         """Return the CPU seconds used by the process, its children and the calling thread."""

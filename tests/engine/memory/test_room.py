@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator, Sequence
 from contextlib import closing
+from functools import cache as cache_of
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -12,6 +13,7 @@ import pytest
 
 from pyredis.base.copying import overwrite
 from pyredis.engine.limits import PICKS_MAX
+from pyredis.modules import numerics
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Listener, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock
@@ -350,6 +352,17 @@ def test_a_copy_that_fails_keeps_the_destination(monkeypatch: pytest.MonkeyPatch
     assert client("GET", "k") == b"v"
 
 
+def test_numpy_on_an_old_processor_gives_its_reason(monkeypatch: pytest.MonkeyPatch) -> None:
+    failures = [RuntimeError("needs\n(X86_V2)"), ImportError("cannot load module more than once")]
+    monkeypatch.setattr(numerics, "load", Mock(side_effect=failures))
+    first_import = cache_of(numerics._module_or_problem.__wrapped__)
+    monkeypatch.setattr(numerics, "_module_or_problem", first_import)
+    client = new_client()
+    create = "FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2".split()
+    for _ in range(2):
+        assert client(*create).endswith(b"numpy on the server: needs (X86_V2)")
+
+
 def test_writes_are_refused_while_the_system_has_no_reserve() -> None:
     client = new_client()
     client("SET", "k", "v")
@@ -404,6 +417,30 @@ def test_a_process_without_memory_refuses_writes_and_goes_on(limited, name, argu
     assert reply.startswith(b"OOM")
     assert client("DBSIZE") == stored + 1
     assert stored * client("STRLEN", 0) > 50_000_000
+
+
+@pytest.mark.slow
+@pytest.mark.linux("limits the address space of another process")
+@pytest.mark.parametrize(
+    ("first_use", "room_mb"),
+    [
+        ("VADD v VALUES 1 1 a", 50),
+        ("FT.CREATE i SCHEMA v VECTOR FLAT 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2", 50),
+        ("FT._LIST", 1),
+        ("EVAL return 0", 0),
+    ],
+)
+def test_an_import_without_memory_is_refused_and_tried_again(first_use: str, room_mb: int) -> None:
+    resource = pytest.importorskip("resource")
+    with closing(PyredisProcess()) as server:
+        client, pid = server.client(), server.process.pid
+        assert client("PING") == b"PONG"
+        limit_bytes = address_space_bytes(server) + (room_mb << 20)
+        before = resource.getrlimit(resource.RLIMIT_AS)
+        resource.prlimit(pid, resource.RLIMIT_AS, (limit_bytes, before[1]))
+        assert client(*first_use.split()).startswith(b"OOM")
+        resource.prlimit(pid, resource.RLIMIT_AS, before)
+        assert client(*first_use.split()) in (1, b"OK", [], None)
 
 
 @pytest.mark.slow
