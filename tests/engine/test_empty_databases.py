@@ -30,7 +30,8 @@ def test_empty_databases_cost_the_cron_nothing(maxmemory: int) -> None:
             client("RANDOMKEY")
             client("DEL", "k")
         client("SET", "k", "v", "EX", 100)
-        client.engine.cron()
+        client.engine.cron()  # finds the emptied databases
+        client.engine.cron()  # builds the index for expiry
         return lines_of(client.engine.cron)
 
     assert lines_of_cron(100) == lines_of_cron(1)
