@@ -1,0 +1,95 @@
+"""Restart, crash and restore a server or a pair in generated sequences, and judge from outside.
+
+A failure is shrunk, and printed as the command that replays it with the servers' logs. On Redis,
+the judge expects what Redis does, so a failure there is an error of its model.
+"""
+
+import argparse
+import sys
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from compat.environments import redis_server
+from pyredis import local
+from pyredis.lab.simulator import reduced_gc
+from pyredis.tools.lab.arguments import seed_range
+from tests.soak.restarts.processes import Processes, hide_mounts
+from tests.soak.restarts.rules import Excuse
+from tests.soak.restarts.search import MakeMachines, Result, run, shrink, with_crashes
+from tests.soak.restarts.simulated import Simulated
+from tests.soak.restarts.steps import generate, parse, show
+
+PROGRAM = "python -m tests.soak restarts"
+MACHINES: dict[str, MakeMachines] = {
+    "simulator": Simulated,
+    "pyredis": lambda seed: Processes(local.PYREDIS, is_redis=False),
+    "redis": lambda seed: Processes((redis_server(),), is_redis=True),
+}
+
+
+def results(on: str, options: argparse.Namespace) -> Iterator[Result]:
+    """Run the sequences that the options ask for."""
+    for seed in options.seeds:
+        if options.replay:
+            yield run(parse(options.replay), seed, MACHINES[on], print)
+            return
+        if options.crashes:
+            yield from with_crashes(seed)
+        else:
+            yield run(generate(seed, has_power_cuts=on == "simulator"), seed, MACHINES[on])
+
+
+def search(on: str, options: argparse.Namespace) -> bool:
+    """Print the failures and the figures of one kind of machine. Return whether all passed."""
+    total, excuses, broken, shown = 0, Counter[Excuse](), Counter[str](), set()
+    for result in results(on, options):
+        total += 1
+        excuses += result.excuses
+        if not result.violation:
+            continue
+        broken[result.violation.rule] += 1
+        if broken.total() <= options.shrink and on == "simulator" and not options.replay:
+            result = shrink(result)
+        elif on == "simulator" and not options.replay:
+            continue
+        if (text := show(result.steps)) not in shown:
+            shown.add(text)
+            print(f"FAILED: {result.violation}")
+            seeds = f"{result.seed}..{result.seed}"
+            print(f"  {PROGRAM} --on {on} --seeds {seeds} --replay '{text}'", flush=True)
+    for excuse, count in excuses.most_common():
+        print(f"excused {count} times: {excuse}")
+    for rule, count in broken.most_common():
+        print(f"broken {count} times: {rule}")
+    print(f"{on}: {total} sequences, {broken.total()} failed", flush=True)
+    return not broken
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the command, and return its exit status."""
+    parser = argparse.ArgumentParser(PROGRAM, description=__doc__)
+    parser.add_argument("--seeds", type=seed_range, default=range(1, 1001), metavar="A..B")
+    parser.add_argument(
+        "--on", nargs="+", choices=MACHINES, default=["simulator"], help="processes need root"
+    )
+    parser.add_argument(
+        "--crashes", action="store_true", help="crash at each disk operation of one simulated step"
+    )
+    parser.add_argument(
+        "--replay", metavar="STEPS", help="such as 'start a; write; kill a; start a'"
+    )
+    parser.add_argument(
+        "--shrink", type=int, default=20, metavar="N", help="show the first N simulated failures"
+    )
+    options = parser.parse_args(arguments)
+    if options.on != ["simulator"]:
+        if options.crashes:
+            parser.error("--crashes needs the simulator")
+        hide_mounts()
+    with reduced_gc():
+        passed = [search(on, options) for on in options.on]
+    return 0 if all(passed) else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,300 @@
+"""Plays a sequence, and after each step compares the servers' replies and files with the model."""
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import replace
+
+from pyredis.protocol.client.info import parse_info
+from tests.soak.restarts import files as folder
+from tests.soak.restarts.acts import Acts, Machines
+from tests.soak.restarts.files import AOF, EMPTY, SNAPSHOT, Data, Files
+from tests.soak.restarts.model import Gap, Outcomes, Pair, Server, exactly, merged
+from tests.soak.restarts.rules import Excuse, Rule, ViolationError
+from tests.soak.restarts.steps import Step
+
+_SETTLE_S = 30
+_FAILING_SYNC_S = 3  # With a full disk, a replica may never synchronize.
+_BUSY = ("loading", "rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled")
+_NOT_ROUTINE = ("nosave", "kill", "cut", "crash", "fill", "restore", "remove")
+NOT_BY_A_SERVER = ("restore", "remove", "backup", "kill", "cut", "crash", "fill", "away")
+"""The verbs during which no server can crash at a disk operation."""
+
+
+def _show(several: Iterable[Data | None]) -> str:
+    return " or ".join(sorted("none" if d is None else f"[{' '.join(sorted(d))}]" for d in several))
+
+
+class Judge:
+    """The judge of one sequence."""
+
+    def __init__(self, machines: Machines) -> None:
+        self.machines = machines
+        self.pair = Pair()
+        self.excuses: Counter[Excuse] = Counter()
+        self.crashes = 0  # that ``crash`` steps have caused
+        self._acts = Acts(machines, self.pair)
+        self._crash: Step | None = None  # for the next step
+
+    def play(self, step: Step) -> bool:
+        """Perform a step, or return False if it is skipped. Raises ViolationError."""
+        pair = self.pair
+        server = pair.servers.get(step.server, pair.primary)
+        crash, self._crash = self._crash, None
+        if not self._acts.applies(step, server):
+            return False
+        pair.is_routine &= step.verb not in _NOT_ROUTINE
+        if step.verb == "crash":
+            self._crash = step
+            return True
+        for each in pair.servers.values():
+            each.snapshots = {folder.snapshot_data(each.files)}
+            each.aofs = {folder.aof_data(each.files)}
+        if crash and step.verb not in NOT_BY_A_SERVER:
+            how, operation = crash.words
+            self.machines.crash_at(crash.server, int(operation), is_cut=how == "cut")
+        self._acts.perform(step, server)
+        is_linked = self._settle()
+        ends = {server.name: step.verb}
+        if crash and self.machines.has_crashed(crash.server):
+            self.crashes += 1
+            ends[crash.server] = f"crash {crash.words[0]}"
+        self._judge_data(is_linked=is_linked)
+        for each in pair.servers.values():
+            self._judge_folder(each, step, ends.get(each.name, ""))
+        pair.is_linked = is_linked
+        return True
+
+    def _settle(self) -> bool:
+        """Wait until nothing is under way. Return whether the replica follows the primary."""
+        pair, machines = self.pair, self.machines
+        primary, replica = pair.primary, pair.replica
+        may_fail = replica.was_full or primary.may_refuse
+        may_fail |= primary.was_full and "disk-sync" in primary.settings
+        start_s, pause_s = machines.now_s, 0.003
+        while True:
+            machines.wait(pause_s)
+            present = [s for s in (primary, replica) if machines.is_up(s.name) and not s.is_away]
+            infos = [self._info(server) for server in present]
+            busy = [
+                f"{server.name} shows {flag}"
+                for server, info in zip(present, infos, strict=True)
+                for flag in (_BUSY[:-1] if server.was_full else _BUSY)
+                if info.get(flag) != "0"
+            ]
+            waited_s = machines.now_s - start_s
+            if not busy and (len(infos) < 2 or _is_linked(*infos)):
+                return len(infos) == 2
+            if not busy and may_fail and waited_s > _FAILING_SYNC_S:
+                return False
+            if waited_s > _SETTLE_S:
+                problem = ", ".join(busy) or "the replica does not follow"
+                raise ViolationError(Rule.REFUSED, f"{problem} after {_SETTLE_S} s")
+            pause_s = min(0.03 + waited_s / 2, 1)
+
+    def _info(self, server: Server) -> dict[str, str]:
+        reply = self.machines.ask(server.name, "INFO", "persistence", "replication")
+        return parse_info(reply) if isinstance(reply, bytes) else {}
+
+    # What the servers serve
+
+    def _judge_data(self, *, is_linked: bool) -> None:
+        pair = self.pair
+        primary, replica = pair.primary, pair.replica
+        have_met = primary.is_up and replica.is_up and not replica.is_away
+        if have_met and not pair.is_linked:
+            self._offer_replica()
+        self._judge_served(primary)
+        own = replica.outcomes
+        if have_met:
+            self._offer_primary(is_linked=is_linked)
+        self._judge_served(replica)
+        if not is_linked or pair.is_linked:
+            return
+        lost = frozenset.intersection(*own) - primary.data - pair.deleted
+        replica.must_keep |= lost
+        if lost and pair.has_lost_writes and "no-guard" not in primary.settings:
+            self.excuses[Excuse.LATE_REPLICA] += 1
+        for server in (primary, replica):
+            server.past = replace(
+                server.past, gap=None, is_lost=False, has_act=False, is_copy=False
+            )
+        pair.owed, pair.has_lost_writes = {}, False
+        pair.is_in_step = not primary.was_full
+
+    def _offer_replica(self) -> None:
+        """Add the replica's data to the primary's outcomes, if it may or must be taken back."""
+        pair = self.pair
+        primary, past, offered = pair.primary, pair.primary.past, pair.replica.outcomes
+        if "no-guard" in primary.settings or not (past.is_lost or past.gap):
+            return
+        own = primary.outcomes
+        taken: Outcomes = {}
+        for data in offered:
+            if past.is_lost:
+                taken[data] = Excuse.LOST_FOLDER
+            elif EMPTY not in own and pair.earlier[data].isdisjoint(own):
+                continue
+            elif not past.has_act:
+                has_returned = data & pair.deleted and data not in pair.owed
+                taken[data] = Excuse.MISSED_DELETION if has_returned else Excuse.NONE
+            elif past.gap is Gap.BARE:
+                taken[data] = Excuse.BARE
+            elif past.is_copy:
+                taken[data] = Excuse.REBOOT
+        primary.outcomes = merged(own, taken)
+        primary.snapshots.update(taken)
+        is_owed = EMPTY not in offered if past.is_lost else not past.has_act
+        are_up = all(map(self.machines.is_up, pair.servers))
+        if is_owed and are_up and offered.keys() <= pair.owed.keys():
+            primary.outcomes = {data: taken.get(data, Excuse.NONE) for data in pair.owed}
+
+    def _offer_primary(self, *, is_linked: bool) -> None:
+        """Expect of the replica what it has got from the primary, or may have got."""
+        pair = self.pair
+        primary, replica = pair.primary, pair.replica
+        own, new = replica.outcomes, exactly(*primary.outcomes)
+        passed = [data for old in own for end in new for data in pair.between(old, end)]
+        if pair.is_linked:
+            passed = []
+        else:
+            replica.snapshots.update(new, passed)  # by a full sync, or a FLUSHALL that it missed
+            if "disk-sync" in primary.settings:
+                primary.snapshots.update(new)
+            if "diskless-load" in replica.settings:
+                replica.pause_journal()
+        if is_linked:
+            steps = own if not replica.served and not pair.is_linked else ()
+            replica.passed = [*steps, *passed]
+        replica.outcomes = new if is_linked else merged(own, exactly(*passed), new)
+
+    def _judge_served(self, server: Server) -> None:
+        if server.is_away or not self.machines.is_up(server.name):
+            return
+        data = self._read(server)
+        if data not in server.outcomes:
+            rule = Rule.ACT if server.past.has_act else Rule.CRASH
+            if data.difference(*server.outcomes) & self.pair.deleted:
+                rule = Rule.RETURNED
+            served, expected = _show([data]), _show(server.outcomes)
+            raise ViolationError(rule, f"{server.name} serves {served}, not {expected}")
+        if excuse := server.outcomes[data]:
+            self.excuses[excuse] += 1
+        if not server.served:
+            # Redis would serve these. Only a primary's snapshot is wanted in spite of deletions.
+            unserved = server.on_redis() - data
+            if server.has_aof or server is self.pair.replica:
+                unserved -= self.pair.deleted
+            server.must_keep = unserved or server.must_keep
+        server.observe(data, self.machines.now_s)
+
+    def _read(self, server: Server) -> Data:
+        reply = keys = self.machines.ask(server.name, "KEYS", "*")
+        if isinstance(keys, list) and keys:
+            reply = self.machines.ask(server.name, "MGET", *keys)
+        if not isinstance(reply, list):
+            raise ViolationError(Rule.REFUSED, f"{server.name} answers a read with {reply}")
+        return folder.as_data(dict(zip(keys, map(int, reply), strict=True)))
+
+    # What their folders hold
+
+    def _judge_folder(self, server: Server, step: Step, end: str) -> None:
+        """Judge a server's files. ``end`` is what has ended its process, if that has ended."""
+        files = self.machines.files(server.name)
+        has_ended = server.is_up and not self.machines.is_up(server.name)
+        cut_s = self.machines.now_s if has_ended and end.endswith("cut") else None
+        if has_ended and end == "stop" and server.saves:
+            server.snapshots = {server.data}
+        elif has_ended and end.startswith("crash"):
+            server.snapshots.add(folder.snapshot_data(server.files))
+        if server.was_full:
+            server.aofs.update(data for _, data in server.served)
+        if server.is_up and server.has_aof:
+            # An AOF that a start or a sync is about to replace stays until it is replaced.
+            is_sure = not server.was_full and not (has_ended and end.startswith("crash"))
+            server.aofs = {*server.at_crash(cut_s), *(() if is_sure else server.aofs)}
+        if has_ended and not server.served and end == "start":
+            self._judge_failed_start(server, files)
+        else:
+            _expect(server, "snapshot", folder.snapshot_data(files), server.snapshots)
+            _expect(server, "AOF", folder.aof_data(files), server.aofs)
+            if has_ended:
+                self._end(server, files, step, end, cut_s)
+            elif server.is_up and files.get(SNAPSHOT) != server.files.get(SNAPSHOT):
+                server.note_save(files)
+            self._note_switch(server, files)
+        server.files = files
+        self._judge_copies(server)
+
+    def _judge_failed_start(self, server: Server, files: Files) -> None:
+        if not (server.has_aof and (server.is_full or folder.is_aof_damaged(server.files))):
+            raise ViolationError(Rule.REFUSED, f"{server.name} does not start")
+        if files != server.files:
+            changed = {name for name, _ in files.items() ^ server.files.items()}
+            # Redis, too, leaves the beginnings of an AOF on a full disk, and cuts off a torn end.
+            if not (server.is_full and all(name.startswith(AOF) for name in changed)):
+                detail = f"a failed start of {server.name} changes {sorted(changed)}"
+                raise ViolationError(Rule.DESTROYED, detail)
+        server.is_up = False
+        if server is self.pair.primary:
+            self.pair.release()
+
+    def _end(self, server: Server, files: Files, step: Step, end: str, cut_s: float | None) -> None:
+        pair = self.pair
+        if end in ("stop", "nosave"):
+            server.past = server.stopped(files, is_nosave=end == "nosave")
+        elif end.startswith(("kill", "cut", "crash")) or server.may_refuse:
+            server.past = server.crashed(files, cut_s)
+            is_ending_journal = step.verb == "nosave" or step.words == ("no-save",)
+            if is_ending_journal or (
+                not server.served and not server.began_journal and server.saves
+            ):
+                server.past = server.past.without_promise()
+            if not server.served:
+                server.interrupted = server.settings, server.outcomes
+        else:
+            raise ViolationError(Rule.REFUSED, f"{server.name} exits")
+        if any(name == SNAPSHOT or name.startswith(AOF) for name in files) and server.served:
+            server.past = replace(server.past, is_lost=False)
+        if server is pair.primary:
+            is_guarded = all("no-guard" not in each.settings for each in pair.servers.values())
+            pair.owed = server.outcomes if pair.is_in_step and is_guarded else {}
+            pair.is_in_step = False
+        server.boots += cut_s is not None
+        server.is_up = server.is_away = False
+
+    def _note_switch(self, server: Server, files: Files) -> None:
+        snapshot, switches = files.get(SNAPSHOT), self.pair.switches
+        if snapshot and snapshot != server.files.get(SNAPSHOT):
+            for later in switches.perhaps.values():
+                later.add(snapshot)
+            if server.switched_off and not server.was_full:
+                switches.surely.add((server.switched_off, snapshot))
+
+    def _judge_copies(self, server: Server) -> None:
+        files, others = server.files, folder.foreign(server.files)
+        if not server.keeps or folder.has_keys(others, server.must_keep):
+            server.must_keep = EMPTY
+        if not folder.has_keys(files, server.must_keep):
+            detail = f"no file of {server.name} has {_show([server.must_keep])}"
+            raise ViolationError(Rule.DESTROYED, detail)
+        if not self.pair.is_routine:
+            return
+        copies = [name for name, data in others.items() if b"key" in data or data[:5] == b"REDIS"]
+        if not server.is_up and not self.pair.replica.served:
+            copies = [name for name in files if name != SNAPSHOT and not name.startswith(AOF)]
+        if copies:
+            raise ViolationError(Rule.COPIES, f"{server.name} has {copies}")
+
+
+def _expect(server: Server, what: str, found: Data | None, allowed: set[Data | None]) -> None:
+    if found not in allowed:
+        detail = f"the {what} of {server.name} has {_show([found])}, not {_show(allowed)}"
+        raise ViolationError(Rule.DESTROYED, detail)
+
+
+def _is_linked(primary: dict[str, str], replica: dict[str, str]) -> bool:
+    return (
+        replica.get("master_link_status") == "up"
+        and any("state=online" in value for value in primary.values())
+        and all(primary[name] == replica[name] for name in ("master_replid", "master_repl_offset"))
+    )

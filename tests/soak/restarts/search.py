@@ -1,0 +1,111 @@
+"""Runs sequences, tries each point at which a server can crash in them, and shrinks a failure."""
+
+import itertools
+import random
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
+from typing import NamedTuple
+
+from tests.soak.restarts.acts import Machines
+from tests.soak.restarts.judge import NOT_BY_A_SERVER, Judge
+from tests.soak.restarts.rules import Excuse, ViolationError
+from tests.soak.restarts.simulated import Simulated
+from tests.soak.restarts.steps import SERVERS, Step, generate
+
+type MakeMachines = Callable[[int], Machines]
+"""Takes a seed."""
+
+
+class Result(NamedTuple):
+    """What a sequence has shown. ``steps`` lacks those that were skipped or not reached."""
+
+    seed: int
+    steps: list[Step]
+    violation: ViolationError | None
+    excuses: Counter[Excuse]
+    crashes: int
+
+
+def run(
+    steps: Sequence[Step],
+    seed: int = 1,
+    make: MakeMachines = Simulated,
+    report: Callable[[str], None] | None = None,
+) -> Result:
+    """Play a sequence up to its first violation. ``report`` gets each step's logs and files."""
+    played, violation = [], None
+    with closing(make(seed)) as machines:
+        judge = Judge(machines)
+        shown = dict.fromkeys(SERVERS, 0)
+        for step in steps:
+            try:
+                if not judge.play(step):
+                    continue
+            except ViolationError as error:
+                violation = error
+            played.append(step)
+            if report:
+                report(f"> {step}")
+                _describe(machines, shown, report)
+            if violation:
+                break
+    return Result(seed, played, violation, judge.excuses, judge.crashes)
+
+
+def _describe(machines: Machines, shown: dict[str, int], report: Callable[[str], None]) -> None:
+    for name in SERVERS:
+        lines = machines.log(name).splitlines()
+        for line in lines[shown[name] :]:
+            report(f"    {name}: {line}")
+        shown[name] = len(lines)
+        if files := machines.files(name):
+            report(f"    {name} has " + ", ".join(f"{n} ({len(files[n])})" for n in sorted(files)))
+
+
+def with_crashes(seed: int) -> Iterator[Result]:
+    """Draw a step of a sequence, and crash a server at each of its disk operations in turn.
+
+    The server starts again at once or, for some seeds, at the end.
+    """
+    steps, rng = generate(seed), random.Random(f"crashes {seed}")
+    starts = [step for step in steps if step.verb == "start"]
+    index = rng.choice([i for i, step in enumerate(steps) if step.verb not in NOT_BY_A_SERVER])
+    name = rng.choice([steps[index].server or "a", rng.choice(starts).server])
+    own = [step for step in steps[: index + 1] if step.verb == "start" and step.server == name]
+    again = [own[-1] if own else Step("start", name)]
+    middle = again if rng.random() < 0.7 else []
+    for how in ("kill", "cut"):
+        for operation in itertools.count():
+            crash = Step("crash", name, (how, str(operation)))
+            result = run(
+                [*steps[:index], crash, steps[index], *middle, *steps[index + 1 :], *again], seed
+            )
+            if not result.crashes and not (result.violation and crash in result.steps[-2:]):
+                break
+            yield result
+            if result.violation:
+                return
+
+
+def shrink(failed: Result, make: MakeMachines = Simulated) -> Result:
+    """Return a failure of the same rule from which no step and no setting can be left out."""
+    assert failed.violation
+    for steps in _smaller(failed.steps):
+        result = run(steps, failed.seed, make)
+        if result.violation and result.violation.rule is failed.violation.rule:
+            return shrink(result, make)
+    return failed
+
+
+def _smaller(steps: list[Step]) -> Iterator[list[Step]]:
+    if len(alone := [step for step in steps if step.server != "b"]) < len(steps):
+        yield alone
+    for size in (3, 2, 1):
+        for index in reversed(range(len(steps) - size + 1)):
+            yield steps[:index] + steps[index + size :]
+    for index, step in enumerate(steps):
+        for word in step.words if step.verb in ("start", "bgsave") else ():
+            simpler = step._replace(words=tuple(each for each in step.words if each != word))
+            yield [simpler if each == step else each for each in steps]
+            yield [*steps[:index], simpler, *steps[index + 1 :]]

@@ -1,0 +1,145 @@
+"""The machines in the simulator: whole nodes, with the defaults of a user's server."""
+
+from pyredis.config.config import Config, encode
+from pyredis.config.redis_values import REDIS_VALUES
+from pyredis.lab.nodes.node import ProcessState
+from pyredis.lab.nodes.server import PORT, SimDataNode
+from pyredis.lab.world.network import SimNetwork
+from pyredis.lab.world.trace import Trace
+from pyredis.lab.world.world import US_PER_S, World
+from pyredis.protocol.client.blocking import to_argv
+from pyredis.protocol.client.replies import NO_ANSWER, Reply
+from pyredis.server.inmemory.disk import PowerCut
+from tests.soak.restarts.files import SNAPSHOT, Files
+from tests.soak.restarts.rules import Rule, ViolationError
+from tests.soak.restarts.steps import SERVERS
+
+_REPLY_US = 15 * US_PER_S  # SHUTDOWN can wait ten seconds for a replica.
+_DEFAULTS = {name: Config().show(name) for name in REDIS_VALUES}
+"""A node of the lab stands in for Redis, unless it is given these."""
+
+
+class _Node(SimDataNode):
+    """A node whose disk can also kill the process, instead of cutting the power."""
+
+    crash_is_kill = False
+    has_crashed = False
+
+    def power_off(self) -> None:
+        self.has_crashed = self.disk.cut_in is not None
+        if self.has_crashed:
+            self.end_child()  # Its pending operations would come after the crash.
+        if self.has_crashed and self.crash_is_kill:
+            self.kill()
+        else:
+            super().power_off()
+
+    def kill(self, how: str = "killed", *, on_purpose: bool = True) -> None:
+        super().kill(how, on_purpose=on_purpose)
+        if how == "killed":  # as the kernel writes its cache back
+            self.disk.restore(self.disk.files())
+
+
+class Simulated:
+    """``Machines`` in virtual time. The seed decides on delays, and on what a power cut loses."""
+
+    is_redis = False
+
+    def __init__(self, seed: int) -> None:
+        self._world = World(seed)
+        trace = Trace()
+        trace.add = lambda *record: None  # Hashing it would only take time.
+        network = SimNetwork(self._world, trace)
+        self._nodes = {
+            name: _Node(self._world, network, trace, name, number)
+            for number, name in enumerate(SERVERS, 1)
+        }
+        self._defects: list[str] = []
+        for node in self._nodes.values():
+            node.on_defect = self._defects.append
+
+    @property
+    def now_s(self) -> float:
+        return self._world.now_us / US_PER_S
+
+    def start(self, name: str, directives: dict[str, str]) -> None:
+        node = self._nodes[name]
+        lines = {**_DEFAULTS, "repl-diskless-sync-delay": "0", **directives}
+        text = "".join(f"{key} {value or '""'}\n" for key, value in lines.items())
+        node.files.install(node.path, encode(text))
+        node.boot()
+
+    def is_up(self, name: str) -> bool:
+        return self._nodes[name].state is not ProcessState.DOWN
+
+    def address(self, name: str) -> tuple[str, int]:
+        return name, PORT
+
+    def ask(self, name: str, *words: str | bytes | int) -> Reply:
+        replies: list[Reply] = []
+        self._nodes[name].ask(to_argv(words), replies.append, "judge")
+        end_us = self._world.now_us + _REPLY_US
+        while not replies and self.is_up(name):
+            if self._world.now_us > end_us:
+                raise ViolationError(Rule.REFUSED, f"{name} does not answer {words[0]!r}")
+            self._run(self._world.next_us() or end_us + 1)
+        return replies[0] if replies else NO_ANSWER
+
+    def wait(self, duration_s: float) -> None:
+        self._run(self._world.now_us + round(duration_s * US_PER_S))
+
+    def _run(self, until_us: int) -> None:
+        try:
+            self._world.run(until_us)
+        except PowerCut:  # in a background sync, which runs outside the node's batches
+            next(node for node in self._nodes.values() if node.disk.cut_in == 0).power_off()
+            self._run(until_us)
+        if self._defects:
+            raise ViolationError(Rule.DEFECT, self._defects[0])
+
+    def kill(self, name: str) -> None:
+        self._nodes[name].kill()
+
+    def cut(self, name: str) -> None:
+        self._nodes[name].power_off()
+
+    def crash_at(self, name: str, operation: int, *, is_cut: bool) -> None:
+        node = self._nodes[name]
+        node.disk.cut_in, node.crash_is_kill, node.has_crashed = operation, not is_cut, False
+
+    def has_crashed(self, name: str) -> bool:
+        node = self._nodes[name]
+        has_crashed, node.has_crashed, node.disk.cut_in = node.has_crashed, False, None
+        return has_crashed
+
+    def suspend(self, name: str, *, is_suspended: bool) -> None:
+        node = self._nodes[name]
+        (node.pause if is_suspended else node.resume)()
+
+    def fill(self, name: str, *, is_full: bool) -> None:
+        self._nodes[name].disk.room_bytes = 0 if is_full else None
+
+    def files(self, name: str) -> Files:
+        return self._nodes[name].disk.files()
+
+    def put(self, name: str, files: Files) -> None:
+        disk = self._nodes[name].disk
+        if not self.is_up(name):
+            disk.restore(files)
+            return
+        # ``restore`` would detach the files that the server has open.
+        if SNAPSHOT in files:
+            file = disk.create("copy")
+            file.write(files[SNAPSHOT])
+            file.sync()
+            disk.rename("copy", SNAPSHOT)
+        else:
+            disk.remove(SNAPSHOT)
+        disk.sync_directory()
+
+    def log(self, name: str) -> str:
+        lines = self._nodes[name].lines
+        return "\n".join(f"{time_us / US_PER_S:7.3f} {text}" for time_us, _, text in lines)
+
+    def close(self) -> None:
+        """Do nothing: a simulation holds no resources."""
