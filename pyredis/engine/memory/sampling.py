@@ -18,11 +18,15 @@ the best candidates of the whole keyspace. Among equal ranks the earlier candida
 first database loses its keys first. A random policy needs no pool: the databases take turns.
 
 Source: the Redis documentation, "Key eviction". Differs from Redis: a key that was accessed while
-it was in the pool is not evicted because of its outdated rank.
+it was in the pool is not evicted because of its outdated rank. And since each cycle has a high
+fixed cost, a large cache draws for a *batch* of victims at once, and evicts them together. So up to
+one key in 2,000 leaves a little early.
 
 Redis: ``evictionPoolPopulate``, ``performEvictions``.
 """
 
+from collections.abc import Callable
+from itertools import repeat
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, Final
 
@@ -34,6 +38,8 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
 
 POOL_MAX: Final = 16
+_BATCH_MAX: Final = 16
+_KEYS_PER_VICTIM: Final = 2000  # A batch has one victim for so many eligible keys.
 _HIDDEN_DRAWS_MAX: Final = 200  # After so many keys of hidden slots, no other is assumed to exist.
 
 _BY_RANK: Final = itemgetter(0)
@@ -42,7 +48,7 @@ _BY_RANK: Final = itemgetter(0)
 class Sampler:
     """The source of victims under one policy, with its pool."""
 
-    __slots__ = ("_is_volatile", "_ks", "_last_db_index", "_may_evict", "_order", "pool")
+    __slots__ = ("_is_volatile", "_ks", "_last_db_index", "_may_evict", "_order", "due", "pool")
 
     def __init__(self, ks: Keyspace, policy: EvictionPolicy) -> None:
         """Start with an empty pool. ``policy`` is a value of ``maxmemory-policy``."""
@@ -53,6 +59,7 @@ class Sampler:
         self._order = order
         self._last_db_index = 0  # of the last victim of a random policy
         self.pool: list[tuple[int, Database, bytes]] = []  # (rank, database, key), the best first
+        self.due = 0  # the victims that are left in this batch
 
     def has_victim(self) -> bool:
         """Return whether the policy allows to evict any of the keys that exist."""
@@ -68,27 +75,32 @@ class Sampler:
 
         ``samples`` keys are drawn from each database.
         """
-        dbs = [db for db in self._ks.dbs_in_use if db.data and self._eligible_keys(db)]
-        if not dbs:
-            return None
-        if self._order == "random":
-            return self._random_victim(dbs)
-        while True:  # a second round is needed if all candidates in the pool were outdated
+        while self._may_evict:  # a second round is needed if all candidates were outdated
+            while self.due and self.pool:
+                rank, db, key = self.pool.pop(0)  # It may have been deleted or used since its draw.
+                if self.is_eligible(db, key) and self._ranking(db)(key) <= rank:
+                    self.due -= 1
+                    return db, key  # It still exists, and no use has raised its rank.
+            dbs = [db for db in self._ks.dbs_in_use if db.data and self._eligible_keys(db)]
+            if not dbs:
+                return None
+            if self._order == "random":
+                return self._random_victim(dbs)
             self._fill_pool(dbs, samples)
             if not self.pool:
-                return None
-            while self.pool:
-                rank, db, key = self.pool.pop(0)  # It may have been deleted or used since its draw.
-                if key in self._eligible_keys(db) and self._rank(db, key) <= rank:
-                    return db, key  # It still exists, and no use has raised its rank.
+                break
+        return None
 
     def _fill_pool(self, dbs: list[Database], samples: int) -> None:
-        """Draw new candidates from each database, and keep the best."""
+        """Begin a batch: draw new candidates from each database, and keep the best."""
+        if not self.due:
+            eligible = sum(map(len, map(self._eligible_keys, dbs)))
+            self.due = max(1, min(eligible // _KEYS_PER_VICTIM, _BATCH_MAX))
         for db in dbs:
-            for key in self._draw(db, samples):
-                self.pool.append((self._rank(db, key), db, key))
+            keys = self._draw(db, samples * self.due)
+            self.pool += zip(map(self._ranking(db), keys), repeat(db), keys)
         self.pool.sort(key=_BY_RANK)
-        del self.pool[POOL_MAX:]
+        del self.pool[POOL_MAX + self.due - 1 :]
 
     def _random_victim(self, dbs: list[Database]) -> tuple[Database, bytes] | None:
         """Return a random key of the database whose turn it is."""
@@ -103,8 +115,6 @@ class Sampler:
         index = expiring_keys(db) if self._is_volatile else all_keys(db)
         if not ks.hidden_slots:
             return index.draw(ks.rng, count)
-        # A candidate's slot may have been hidden since its draw.
-        self.pool = [each for each in self.pool if not ks.in_hidden_slot(each[2])]
         keys = ks.visible(index.draw(ks.rng, count))
         return keys or ks.visible(index.draw(ks.rng, _HIDDEN_DRAWS_MAX))[:count]
 
@@ -112,10 +122,10 @@ class Sampler:
         """Return the table of the keys that the policy allows to evict from a database."""
         return db.expires if self._is_volatile else db.data
 
-    def _rank(self, db: Database, key: bytes) -> int:
-        """Return the rank of a key. The lowest rank is evicted first."""
+    def _ranking(self, db: Database) -> Callable[[bytes], int]:
+        """Return the function that ranks a database's keys. The lowest rank is evicted first."""
         if self._order == "lfu":
-            return db.access.frequency(key)
+            return db.access.frequency
         if self._order == "ttl":
-            return db.expires[key]
-        return db.access.last_used_s(key)
+            return db.expires.__getitem__
+        return db.access.last_used_s

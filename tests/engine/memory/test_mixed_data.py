@@ -50,6 +50,17 @@ def test_eviction_frees_no_more_than_the_last_victim_beyond_the_need(policy: str
         assert 0 <= client.engine.ks.headroom_bytes < 400
 
 
+def test_a_large_cache_evicts_a_small_batch_at_once() -> None:
+    client = new_client(maxmemory="3mb", maxmemory_policy="allkeys-lru")
+    send(client, (("SET", n, bytes(100)) for n in range(10_000)))
+    counts = set()
+    for n in range(10_000, 10_020):
+        before = client.node.evictor.evicted_keys
+        client("SET", n, bytes(100))
+        counts.add(client.node.evictor.evicted_keys - before)
+    assert counts == {0, client("DBSIZE") // 2000}
+
+
 @pytest.mark.parametrize("period", [2, 4, 5, 10])
 def test_eviction_finds_its_victims_among_keys_that_were_written_in_turns(period: int) -> None:
     """The number of keys is a multiple of the period, so evenly spaced samples would be alike."""
