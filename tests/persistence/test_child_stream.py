@@ -6,7 +6,9 @@ import select
 import signal
 import subprocess
 import sys
+import threading
 import time
+import warnings
 from collections.abc import Callable, Iterator
 
 import pytest
@@ -197,3 +199,18 @@ def _gone(process_id: int) -> bool:
             return file.read().rsplit(")", 1)[1].split()[0] == "Z"
     except OSError:
         return True
+
+
+def test_another_thread_causes_no_warning(children: ForkedChildren) -> None:
+    """Under ``-W error``, Python 3.15 raises it after the fork, so the child would be lost."""
+    is_done = threading.Event()
+    thread = threading.Thread(target=is_done.wait)
+    thread.start()
+    try:
+        with warnings.catch_warnings(record=True, action="always") as caught:
+            children.start("title", lambda process_id, report: True)
+    finally:
+        is_done.set()
+        thread.join()
+    assert not caught
+    assert end_of(children) == ChildEnd(0)

@@ -21,6 +21,7 @@ import os
 import signal
 import struct
 import time
+import warnings
 from collections.abc import Callable
 from typing import Final, NoReturn
 
@@ -97,7 +98,10 @@ class ForkedChildren:
         was_enabled = gc.isenabled()
         gc.disable()
         try:
-            process_id = os.fork()
+            # Python warns about other threads, such as that of fsync, whose locks the child never
+            # takes. Under ``-W error``, the warning would be raised after the fork.
+            with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
+                process_id = os.fork()
         except OSError:
             os.close(reading)
             os.close(writing)
