@@ -1,5 +1,6 @@
 """Memory accounting: updated by every write, complete after the initial scan, and realistic."""
 
+import os
 import random
 import subprocess
 import sys
@@ -328,8 +329,10 @@ print((node.memory.used_bytes() - counted) / (private() - before))
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["strings", "hashes", "zsets", "streams", "sets", "lists"])
 def test_accounted_memory_tracks_process_growth(kind: str) -> None:
+    variables = {**os.environ, "PYTHON_JIT": "0"}  # Its machine code would count as data.
+    command = [sys.executable, "-c", GROWTH, kind]
     done = subprocess.run(
-        [sys.executable, "-c", GROWTH, kind], cwd=ROOT, capture_output=True, text=True, timeout=100
+        command, cwd=ROOT, env=variables, capture_output=True, text=True, timeout=100
     )
     assert not done.returncode, done.stderr
     assert 0.85 < float(done.stdout) < 1.15
