@@ -1,6 +1,6 @@
 # Every target creates the virtual environment in the checkout and installs the packages that it
 # needs. The only requirements are make and Python 3.14 or newer; on Windows, also a POSIX shell
-# such as that of Git. Python 3.15 also needs a C compiler (docs/platforms.md).
+# such as that of Git.
 
 PYTHON ?= python3
 PORT ?= 6379
@@ -28,62 +28,23 @@ help:  ## list the targets
 	@echo "make TARGET, where TARGET is one of"
 	@awk -F ':.*  ## ' '/^[a-z-]+:.*  ## / { printf "  %-10s %s\n", $$1, $$2 }' Makefile
 
-# Patterns for the output of `python --version`: the versions on which pyredis runs, and those for
-# which every package is known to have a wheel.
-SUPPORTED := ^Python 3\.(1[4-9]|[2-9][0-9])
-WITH_WHEELS := ^Python 3\.(14)\.
-
-# Print the Python that the user has named, or else the first with wheels, or else any that works.
-NAMED_PYTHON := $(if $(filter file,$(origin PYTHON)),,$(PYTHON))
-PYTHONS := python3 python3.15 python3.14 python
+# Print the first of these that is Python 3.14 or newer. The last is the user's own: in the checkout,
+# pyenv insists on the version in .python-version, even if that is not installed.
 define FIND_PYTHON
-choose() { if $$1 --version 2>&1 | grep -Eq "$$2"; then echo $$1; exit; fi; }; \
-for each in $(NAMED_PYTHON); do choose $$each '$(SUPPORTED)'; done; \
-for each in $(PYTHONS); do choose $$each '$(WITH_WHEELS)'; done; \
-for each in $(PYTHONS); do choose $$each '$(SUPPORTED)'; done; \
+own=$$(cd / && python3 -c 'import sys; print(sys.executable)' 2>/dev/null); \
+for each in "$(PYTHON)" python3.15 python3.14 python $$own; do \
+    if $$each --version 2>&1 | grep -Eq '^Python 3\.(1[4-9]|[2-9][0-9])'; then echo $$each; exit; fi; \
+done; \
 found=$$($(PYTHON) --version 2>&1) || found="not there"; \
 echo "pyredis needs Python 3.14 or newer; $(PYTHON) is $$found." \
-    "Install one, or name it: make run PYTHON=/path/to/python3.14" >&2; \
+    "Install one, or name it: make run PYTHON=/path/to/python3.15" >&2; \
 exit 1
 endef
-
-# Succeed if the compiler that pip would use can read Python's header files. On Windows, Python
-# names no compiler, so the search is left to pip.
-define CAN_COMPILE
-setting() { $(BIN)/python -c "import sysconfig; print(sysconfig.get_config_var('$$1'))"; }; \
-[ "$(OS)" = Windows_NT ] || $${CC:-$$(setting CC)} -E "$$(setting INCLUDEPY)/Python.h" >/dev/null 2>&1
-endef
-
-# lupa builds seven versions of Lua. Leaving out the two of LuaJIT and optimizing less saves most of
-# the time. The result has its own cache, so that pip does not give it to other projects.
-COMPILE := LUPA_NO_LUAJIT=true CPPFLAGS="$$CPPFLAGS -O1 -g0" $(INSTALL) --cache-dir build/pip
-
-# $(call COMPILE_IF_NO_WHEEL,REQUIREMENT,DURATION) announces a compilation that pip would do
-# silently. It asks pip first, because the wheel for a new Python may appear any day. If there is no
-# compiler, the next run of make chooses a Python again.
-define COMPILE_IF_NO_WHEEL
-version=$$($(BIN)/python --version); \
-if echo "$$version" | grep -Eq '$(WITH_WHEELS)'; then exit; fi; \
-if $(INSTALL) --only-binary :all: "$(1)" 2>/dev/null; then exit; fi; \
-problem="pip found no wheel of $(firstword $(1)) for $$version"; \
-if $(CAN_COMPILE); then \
-    echo "$$problem. Compiling it takes $(2). Python 3.14 needs no compilation."; \
-    $(COMPILE) "$(1)"; \
-else \
-    echo "$$problem, and a C compiler or Python's header files are missing." \
-        "Install them, or use Python 3.14." >&2; \
-    rm -f $(VENV)/.created; \
-    exit 1; \
-fi
-endef
-PREPARE_LUPA = $(call COMPILE_IF_NO_WHEEL,lupa,about three minutes)
-PREPARE_LZF = $(call COMPILE_IF_NO_WHEEL,python-neo-lzf ; platform_machine != 'ARM64',under a minute)
 
 $(VENV)/.created: pyproject.toml
 	@python=$$($(FIND_PYTHON)) || exit 1; \
 	echo "Setting up $(VENV) with $$python. This happens once and takes ten seconds or more."; \
 	$$python -m venv --clear $(VENV)
-	@$(PREPARE_LUPA)
 	@touch $@
 
 $(VENV)/.run: $(VENV)/.created
@@ -91,14 +52,12 @@ $(VENV)/.run: $(VENV)/.created
 	@touch $@
 
 $(VENV)/.production: $(VENV)/.created
-	@$(PREPARE_LZF)
 	@$(INSTALL) -e '.[client,production]'
 	@touch $(VENV)/.run $@
 
 # Tests import a small part of these packages, so it is not worth compiling all of them.
 $(VENV)/.dev: $(VENV)/.created
 	@echo "Installing what tests need. This happens once and takes half a minute or more."
-	@$(PREPARE_LZF)
 	@$(INSTALL) --no-compile -e '.[dev]'
 	@touch $(VENV)/.run $@
 

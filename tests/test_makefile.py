@@ -15,14 +15,11 @@ pytestmark = [
     pytest.mark.unix("shell scripts stand in for Python"),
 ]
 
-# It has wheels if the file ``wheels`` exists, and its compiler is the command ``cc``.
 PYTHON = """#!/bin/sh
-echo "$0 $*" >> log
+echo "$0 $*" >> "$HOME/log"
 case "$*" in
     --version) echo "Python {version}";;
     "-m venv "*) mkdir -p .venv/bin; cp "$0" .venv/bin/python;;
-    *--only-binary*) [ -e wheels ];;
-    *"'CC'"*) echo cc;;
 esac
 """
 
@@ -83,52 +80,20 @@ def test_explicitly_named_python_takes_precedence(tmp_path: Path) -> None:
     assert end.stdout.startswith("Setting up .venv with mine. ")
 
 
-@pytest.mark.parametrize(
-    ("pythons", "chosen"),
-    [
-        ({"python3": "3.15.1", "python3_15": "3.15.1", "python3_14": "3.14.2"}, "python3.14"),
-        ({"python3": "3.15.1", "python": "3.14.2"}, "python"),
-        ({"python3": "3.14.1", "python3_14": "3.14.2"}, "python3"),
-    ],
-)
-def test_a_python_with_wheels_is_preferred(
-    tmp_path: Path, pythons: dict[str, str], chosen: str
-) -> None:
-    end = make(tmp_path, "test", **pythons)
-    assert end.stdout.startswith(f"Setting up .venv with {chosen}. ")
-    assert end.returncode == 0
-
-
-def test_the_preferred_versions_are_those_whose_wheels_are_checked() -> None:
-    minors = re.findall(r"Python :: 3\.(\d+)", (ROOT / "pyproject.toml").read_text())
-    assert f"({'|'.join(minors)})" in (ROOT / "Makefile").read_text()
-
-
-def test_a_named_python_needs_no_wheels(tmp_path: Path) -> None:
-    end = make(tmp_path, "test", "PYTHON=python3", python3="3.15.1", python3_14="3.14.2")
+@pytest.mark.parametrize(("own", "other"), [("3.15.1", "3.14.2"), ("3.14.2", "3.15.1")])
+def test_the_own_python_is_preferred(tmp_path: Path, own: str, other: str) -> None:
+    end = make(tmp_path, "test", python3=own, python3_14=other, python3_15=other)
     assert end.stdout.startswith("Setting up .venv with python3. ")
-
-
-def test_compilations_are_announced(tmp_path: Path) -> None:
-    end = make(tmp_path, "test", "CC=true", python3_15="3.15.1")
-    announced = re.findall(r"no wheel of (\S+) for Python 3.15.1. Compiling it takes", end.stdout)
-    assert announced == ["lupa", "python-neo-lzf"]
-    assert "--cache-dir build/pip lupa" in (tmp_path / "log").read_text()
     assert end.returncode == 0
 
 
-def test_without_a_compiler_another_python_helps(tmp_path: Path) -> None:
-    end = make(tmp_path, "test", python3="3.15.1")
-    assert "a C compiler or Python's header files are missing" in end.stderr
-    assert end.returncode == 2
-    assert make(tmp_path, ".venv/.dev", python3_14="3.14.2").returncode == 0
-
-
-def test_a_new_python_needs_no_compiler_once_it_has_wheels(tmp_path: Path) -> None:
-    (tmp_path / "wheels").touch()
-    end = make(tmp_path, "test", python3="3.15.1")
-    assert "wheel" not in end.stdout
-    assert end.returncode == 0
+def test_pyenv_need_not_have_the_version_of_the_checkout(tmp_path: Path) -> None:
+    (tmp_path / "commands").mkdir()
+    shim, real = tmp_path / "commands/python3", tmp_path / "commands/real"
+    shim.write_text(f"#!/bin/sh\n[ ! -e Makefile ] && echo {real}\n")
+    shim.chmod(0o755)
+    end = make(tmp_path, "test", real="3.15.1")
+    assert end.stdout.startswith(f"Setting up .venv with {real}. ")
 
 
 def test_clean_removes_the_data(tmp_path: Path) -> None:

@@ -29,11 +29,11 @@ jobs:
         run: |
           git config --global core.symlinks true # mypy follows the links in pyredis/
           choco install make --no-progress
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: make check PYTHON=python
@@ -51,22 +51,22 @@ jobs:
         include:
           - { python: "3.14", options: --oldest }
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version: ${{ matrix.python }}
-      - run: make .venv/.release
+      - run: make .venv/.release PYTHON=python
       - run: .venv/bin/python -m compat.release.versions ${{ matrix.options }} -n 2
 
   dist:
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
-      - run: make dist
+      - run: make dist PYTHON=python
       - run: .venv/bin/python -m compat.release.wheels
       - run: pipx install --python python dist/*.whl && pyredis lab run first-failover
       - uses: actions/upload-artifact@v7
@@ -78,11 +78,11 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
-      - run: make docs
+      - run: make docs PYTHON=python
       - run: .venv/bin/pyredis lab site build/manual/sandbox
       - uses: actions/upload-pages-artifact@v5
         with:
@@ -112,15 +112,45 @@ jobs:
       image: python:3.14-bookworm
       options: --privileged --init # some tests create namespaces
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: bash .ci/run
+
+  # conda-forge's Python is built with the JIT.
+  jit:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        tier: [quick, ci, slow-1, slow-2, slow-3, slow-4, slow-5]
+    container:
+      image: debian:bookworm
+      options: --privileged --init
+      env:
+        PYTHON_JIT: "1"
+    steps:
+      - run: apt-get update && apt-get install -y bzip2 ca-certificates git make
+      - uses: actions/checkout@v7
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - uses: actions/setup-node@v7
+        with:
+          node-version: 26
+      - run: micromamba create -y -p /opt/python -c conda-forge python=3.15
+      - run: make .venv/.dev PYTHON=/opt/python/bin/python
+      - run: .venv/bin/python -c 'import sys; assert sys._jit.is_enabled()'
+      - run: bash .ci/install && .venv/bin/python -m compat.environments
+      - run: make test TIER=${{ matrix.tier }}
 
   # The jobs of `make test-long`, without those that need the outside samples or Kubernetes.
   nightly-jobs:
@@ -130,8 +160,8 @@ jobs:
     outputs:
       names: ${{ steps.list.outputs.names }}
     steps:
-      - uses: actions/checkout@v6
-      - uses: actions/setup-python@v6
+      - uses: actions/checkout@v7
+      - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
       - id: list
@@ -159,12 +189,12 @@ jobs:
       env:
         DOCKER_HOST: unix:///run/own-docker.sock
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: git config --global --add safe.directory "$PWD"
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - uses: actions/setup-node@v6
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: bash .ci/install long

@@ -15,7 +15,7 @@ from typing import Final
 from compat.environments import ROOT, conda_environment, run
 from compat.release import UV, requirements
 
-EXTRAS: Final = "caching client json lzf metrics production regex testing tls".split()
+EXTRAS: Final = "caching client json metrics production regex testing tls".split()
 
 
 def install(folder: Path, python: str, is_oldest: bool, redis: str | None) -> Path:
@@ -28,8 +28,7 @@ def install(folder: Path, python: str, is_oldest: bool, redis: str | None) -> Pa
     pip = [*UV, "pip", "install", "--python", str(interpreter)]
     run([*UV, "venv", "--clear", "--python", python, str(folder)])
     resolution = "lowest-direct" if is_oldest else "highest"
-    binaries = ["--only-binary", ":all:", "--no-binary", "python-neo-lzf"]  # no wheel for 3.15
-    run([*pip, *binaries, "--resolution", resolution, *packages])
+    run([*pip, "--only-binary", ":all:", "--resolution", resolution, *packages])
     run([*pip, "--no-deps", "--editable", str(ROOT)])
     if redis:
         run([*pip, f"redis=={redis}"])
