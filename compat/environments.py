@@ -21,6 +21,8 @@ import tempfile
 import tomllib
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import AbstractContextManager
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Final
 
@@ -35,6 +37,7 @@ REFERENCE: Final = "8.8.0"
 REFERENCE_VARIABLE: Final = "PYREDIS_REFERENCE"
 """Names a ``redis-server`` that takes the place of that release in all comparisons."""
 
+_RECORDED: Final[ContextVar[Release | None]] = ContextVar("recorded", default=None)
 _FOLDER_OF_A_COPY: Final = re.compile(r"/(?:test_asyncio|asyncio|_async|_sync)/")
 
 Outcomes = dict[str, tuple[str, str]]
@@ -52,11 +55,6 @@ def reference_command() -> tuple[str, ...]:
 def new_server(program: local.Program, *options: str) -> local.LocalServer:
     """Return a server without snapshots, in the UTC time zone; it is not started yet."""
     return local.LocalServer("--save", "", *options, program=program, env={"TZ": "UTC"})
-
-
-def like_reference() -> tuple[str, str]:
-    """Return the option with which pyredis announces the release of the reference."""
-    return "--announced-version", reference_release().name
 
 
 def process_pool(workers: int) -> ProcessPoolExecutor:
@@ -178,9 +176,18 @@ def installed_reference() -> str | None:
     return path if f" v={series}." in version and "pyredis" not in version else None
 
 
-@functools.cache
 def reference_release() -> Release:
     """Return the release of the reference, which pyredis announces when it is compared."""
+    return _RECORDED.get() or _running_release()
+
+
+def compared_with(release: Release) -> AbstractContextManager[object]:
+    """Return a context in which a recording of this release is the reference."""
+    return _RECORDED.set(release)
+
+
+@functools.cache
+def _running_release() -> Release:
     version = REFERENCE
     if chosen := os.environ.get(REFERENCE_VARIABLE):
         version = subprocess.check_output([chosen, "--version"], text=True).partition(" v=")[2]

@@ -1,4 +1,8 @@
-"""What Redis 8.8.0 and Valkey 9.1.0 have and pyredis lacks, each with its reason.
+"""What Redis and Valkey have and pyredis lacks, each with its reason.
+
+``python -m compat.omissions PROGRAM`` starts any redis-server or valkey-server, and lists what it
+has that pyredis neither implements nor lists here or in ``pyredis/protocol/specs/left_out.py``.
+The exit status is 1 if there is something. Run it on each new release.
 
 A test compares COMMAND LIST, the option tokens and arities of the commands, visible and hidden
 directives, the options in ``--help``, and the classes of keyspace events. It fails if something
@@ -10,10 +14,13 @@ What is missing is refused. Before you add an entry, find out whether a well-kno
 refusal and goes on, as ``redis-cli --ldb`` would after an error to SCRIPT DEBUG.
 """
 
+import argparse
 import re
+import shutil
 import string
 import subprocess
-from collections.abc import Iterable, Iterator
+import sys
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -193,13 +200,28 @@ def _tokens(tree: Iterable[dict[str, Any]]) -> Iterator[str]:
         yield from _tokens(argument.get("arguments", ()))
 
 
-def all_missing() -> set[str]:
-    """Install and start both servers, and return what they have and pyredis lacks."""
+def all_missing(programs: Iterable[str] = ()) -> set[str]:
+    """Start the servers, by default both references. Return what they have and pyredis lacks."""
     found: set[str] = set()
-    for program in references():
+    for program in programs or references():
         server = Follower.reference(program)
         try:
             found |= missing(program, server.control)
         finally:
             server.close()
-    return found
+    return found - {name.decode() for name in left_out.BY_COMMAND}
+
+
+def main(words: Sequence[str] | None = None) -> int:
+    """Print what a server has and pyredis has not decided on, and return the exit status."""
+    parser = argparse.ArgumentParser("python -m compat.omissions", description=__doc__)
+    parser.add_argument("program", help="the path or name of a redis-server or valkey-server")
+    name = parser.parse_args(words).program
+    program = shutil.which(name) or parser.error(f"{name} is not a program")
+    undecided = sorted(all_missing([program]) - LISTED)
+    print("\n".join(undecided) or "Everything is implemented or listed.")
+    return 1 if undecided else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

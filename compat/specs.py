@@ -11,10 +11,12 @@ from pathlib import Path
 from typing import Any, Final
 
 from compat.environments import reference_release
+from pyredis.protocol.specs.releases import Release
 
 NAMES: Final = Path(__file__).with_name("redis-commands.txt")
 _INFO_FIELDS: Final = "name arity flags first last step categories tips key_specs".split()
 FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
+_NEWER_FLAGS: Final = (b"script_runner", b"incomplete")  # 8.12 has them on more commands
 _NOT_COMPARED: Final = {
     "bgsave": ("arguments", "history"),  # Valkey's CANCEL turns the argument into a choice
     "cluster|replicate": ("arguments", "arity"),  # and so does its NO ONE
@@ -39,11 +41,14 @@ def names() -> list[tuple[str, str]]:
     ]
 
 
-@cache
 def in_reference() -> frozenset[str]:
     """Return the names of the commands that the reference has."""
-    has = reference_release().has
-    return frozenset(name for name, since in names() if since[0].isdigit() and has(since))
+    return _in_release(reference_release())
+
+
+@cache
+def _in_release(release: Release) -> frozenset[str]:
+    return frozenset(name for name, since in names() if since[0].isdigit() and release.has(since))
 
 
 def plain(reply: Any) -> Any:
@@ -63,6 +68,9 @@ def info_facts(reply: Any) -> dict[str, Any]:
     info = dict(zip(_INFO_FIELDS, plain(reply)[0], strict=False))
     for spec in info["key_specs"]:
         spec.pop("notes", None)
+    if not reference_release().has("8.12"):
+        for flagged in (info, *info["key_specs"]):
+            flagged["flags"] = [flag for flag in flagged["flags"] if flag not in _NEWER_FLAGS]
     return _without(info, _NOT_COMPARED.get(info["name"].decode(), ()))
 
 
@@ -79,10 +87,16 @@ def docs_facts(reply: Any) -> dict[str, Any]:
 
 def _arguments(parent: dict[str, Any]) -> list[dict[str, Any]]:
     return [
-        _without(each, ("summary", "deprecated_since")) | {"arguments": _arguments(each)}
+        _without(each, _not_compared(each)) | {"arguments": _arguments(each)}
         for each in parent.get("arguments", ())
         if reference_release().has(each.get("since", b"0").decode())
     ]
+
+
+def _not_compared(argument: dict[str, Any]) -> tuple[str, ...]:
+    # Before 8.12, Redis describes a digest as an integer.
+    is_mistyped = argument["name"].endswith(b"-digest") and not reference_release().has("8.12")
+    return "summary", "deprecated_since", *(("type",) if is_mistyped else ())
 
 
 def _without(facts: dict[str, Any], names: tuple[str, ...]) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The known differences between Redis 8.8 and pyredis, each with its reason.
+"""The known differences between Redis and pyredis, each with its reason.
 
 Each row is as narrow as possible. A difference that no row covers is a bug.
 """
@@ -12,10 +12,12 @@ from typing import Any, Final
 
 from compat.differential import vectorsets
 from compat.differential.undefined import name
+from compat.environments import reference_release
 from compat.replies import is_error, items
 from compat.specs import docs_facts, info_facts
 from pyredis.commands.args import INT64_MAX, canonical_integer
 from pyredis.commands.data.strings import COMPARISONS
+from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.stream_groups import UNKNOWN
 from pyredis.data.structures.streams import Stream
@@ -40,7 +42,8 @@ class Row:
 
 def explain(argv: list[bytes], expected: Any, got: Any, *, in_script: bool = False) -> Row | None:
     """Return the known difference that explains a mismatch, or None."""
-    rows = (row for row in ROWS if in_script or not row.needs_script)
+    fixed = () if reference_release().has("8.12") else FIXED_IN_8_12
+    rows = (row for row in (*ROWS, *fixed) if in_script or not row.needs_script)
     return next((row for row in rows if row.covers(argv, expected, got)), None)
 
 
@@ -103,6 +106,8 @@ def _is_key_refused(reply: Any) -> bool:
 def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
     if _stores(argv) > 1:
         return _is_key_refused(expected) != _is_key_refused(got)
+    if name(argv) in (b"XREAD", b"XREADGROUP") and _is_key_refused(got):  # in a malformed request
+        return is_error(expected) and expected[1].startswith(b"ERR ")
     if _stores(argv) and _is_key_refused(expected):  # in a malformed request
         return is_error(got) and got[1].startswith(b"ERR ") and not _is_key_refused(got)
     if name(argv) == b"ACL DRYRUN":
@@ -127,6 +132,7 @@ def sent(argv: list[bytes], data: dict[bytes, Any], queued: bool) -> bool:
         or _may_only_forget(argv, data)
         or _overflows(argv)
         or _may_leave_a_counter(argv, None if queued else data)
+        or (not reference_release().has("8.12") and _meets_old_bug(argv, None if queued else data))
     )
 
 
@@ -237,6 +243,23 @@ def _may_leave_a_counter(argv: list[bytes], data: dict[bytes, Any] | None) -> bo
     return any(group.entries_read != UNKNOWN for group in groups)
 
 
+def _meets_old_bug(argv: list[bytes], data: dict[bytes, Any] | None) -> bool:
+    """Detect a request that may leave the data in another form in Redis before 8.12.
+
+    There, SORT converts a small sorted set to the large encoding, and a trim by ID keeps a node
+    that has only deleted entries left. ``data`` is None if it is not known yet.
+    """
+    words = [arg.upper() for arg in argv]
+    value = data.get(argv[1]) if data and len(argv) > 1 else None
+    if words[:1] in ([b"SORT"], [b"SORT_RO"]):
+        is_zset = value is not None and type_of(value).name == b"zset"
+        return data is None or (is_zset and not getattr(value, "skiplist", False))
+    if words[:1] in ([b"XADD"], [b"XTRIM"]) and b"MINID" in words:
+        nodes = value.nodes if isinstance(value, Stream) else ()
+        return data is None or any(node.ids[-1:] != [node.last_id] for node in nodes)
+    return False
+
+
 def propagated_in_addition(requests: list[list[bytes]]) -> set[bytes]:
     """Return the commands that only pyredis may propagate for these requests.
 
@@ -287,18 +310,37 @@ def _spec(argv: list[bytes], expected: Any, got: Any) -> bool:
     return facts is not None and len(argv) == 3 and facts(expected) == facts(got)
 
 
+def _has_longer_scores(argv: list[bytes], expected: Any, got: Any) -> bool:
+    if name(argv) != b"ZSCAN" or is_error(expected) or is_error(got):
+        return False
+    theirs, ours = (
+        {member: float(score) for member, score in itertools.batched(page, 2, strict=True)}
+        for _, page in (expected, got)
+    )
+    return theirs == ours
+
+
+def _has_fewer_positions(argv: list[bytes], expected: Any, got: Any) -> bool:
+    """Return whether ARLASTITEMS differs for an array with gaps, as a null or our limit shows."""
+    if name(argv) != b"ARLASTITEMS" or type(expected) is not list:
+        return False
+    if is_error(got):
+        return b"count exceeds maximum" in got[1]
+    return len(got) > len(expected) or any(type(item) is not bytes for item in expected)
+
+
+FIXED_IN_8_12: Final = (
+    Row(("ZSCAN",), "scores in ZSCAN", "Redis 8.8 prints 17 digits", _has_longer_scores),
+    Row(("ARLASTITEMS",), "arrays with gaps", "Redis 8.8 stops too early", _has_fewer_positions),
+)
+"""The differences from a reference before 8.12, where pyredis has the newer behavior."""
+
 ROWS: Final = (
     Row(
         ("COMMAND DOCS", "COMMAND INFO"),
         "descriptions of commands",
         "pyredis has its own prose, and Valkey's options",
         _spec,
-    ),
-    Row(
-        ("CONFIG GET",),
-        "event classes beside A",
-        "Redis before 8.12 omits n, o and c",
-        lambda argv, expected, got: argv[1:] == [b"GET", b"notify-keyspace-events"],
     ),
     Row(("HELP",), "help texts", "pyredis has its own", _help),
     Row(
@@ -312,7 +354,7 @@ ROWS: Final = (
         ("PFMERGE", "GEORADIUS", "GEORADIUSBYMEMBER", "ACL DRYRUN"),
         "permissions for the destination of a PFMERGE without sources, and to one of several",
         "Redis finds no key in such a request, so it does not check permissions; of several STORE "
-        "options it checks the first and uses the last",
+        "options it checks the first and uses the last; 8.12 finds none in a malformed XREAD",
         _unchecked_key,
         ends=True,
     ),

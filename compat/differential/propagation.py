@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 
 from compat.differential.sequences import Argv
 from compat.differential.undefined import SLACK_MS, name
+from compat.environments import reference_release
 from compat.replies import Incomplete, parse, parse_all
 from pyredis.protocol.client.blocking import Connection, Target
 
@@ -111,7 +112,9 @@ def difference(
     missing = deque(map(_outcome, expected))
     for other in map(_outcome, got):
         one = missing[0] if missing else None
-        if one is not None and (_as_hset(one) == other or _equivalent(one, other)):
+        if one is not None and (
+            _as_hset(one) == other or _equivalent(one, _for_fields(other, one))
+        ):
             missing.popleft()
         elif not additional or name(other.argv) not in (*additional, *_FRAME):
             return one, other
@@ -148,6 +151,15 @@ def _outcome(each: Propagated) -> Propagated:
             ttl = [option, *argv[at + 1 : at + 1 + values]]
         at += 1 + values
     return Propagated(each.db, head + ttl + fields)
+
+
+def _for_fields(ours: Propagated, theirs: Propagated) -> Propagated:
+    """Leave out the fields that Redis 8.12 omits after HGETEX, because the hash lacks them."""
+    at = {b"HPEXPIREAT": 4, b"HPERSIST": 3}.get(ours.argv[0].upper())
+    if at is None or not reference_release().has("8.12"):
+        return ours
+    fields = [field for field in ours.argv[at + 1 :] if field in theirs.argv[at + 1 :]]
+    return Propagated(ours.db, [*ours.argv[:at], b"%d" % len(fields), *fields])
 
 
 def _as_hset(each: Propagated) -> Propagated:

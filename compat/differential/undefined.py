@@ -17,7 +17,9 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from compat.differential import vectorsets
+from compat.environments import reference_release
 from compat.replies import is_error, is_message, items
+from pyredis.commands.data.strings import COMPARISONS
 from pyredis.config.config import Config
 from pyredis.data.datatypes.digest import Digest
 from pyredis.data.datatypes.registry import type_of
@@ -131,7 +133,13 @@ def _lex_key(word: bytes, argv: list[bytes]) -> bytes | None:
 
 
 def hits_counted(argv: list[bytes]) -> bool:
-    """Return False for SCAN, whose number of keyspace hits is undefined with TYPE."""
+    """Return False for SCAN, whose number of keyspace hits is undefined with TYPE.
+
+    The same holds for a SET with a comparison, which Redis before 8.12 counts as a hit.
+    """
+    words = [arg.upper() for arg in argv]
+    if b"SET" in words and not COMPARISONS.isdisjoint(words):
+        return reference_release().has("8.12")
     return argv[0].upper() != b"SCAN" if argv else True
 
 
@@ -286,7 +294,10 @@ def _near_deep(argv: list[bytes], expected: Any, got: Any) -> bool:
     before = None
     for one, other in zip(first, second, strict=True):
         aged = before in _AGES and type(one) is int and type(other) is int
-        if before in _EXPIRING:
+        # Since 8.12, the shape of the tree depends on the nodes that were deleted.
+        if before in _EXPIRING or (
+            before == b"radix-tree-nodes" and reference_release().has("8.12")
+        ):
             pass
         elif not (abs(one - other) < SLACK_MS if aged else _near_deep(argv, one, other)):
             return False

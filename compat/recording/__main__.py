@@ -1,8 +1,9 @@
-"""``python -m compat.recording``: record the answers of Redis 8.8 again, for ``make test``.
+"""``python -m compat.recording``: record the answers of Redis 8.12 again, for ``make test``.
 
 python -m compat.recording                    the corpus, the specs, and the recorded sequences
 python -m compat.recording --explore 3000     choose anew, among these and 3000 random sequences
 
+Set PYREDIS_REFERENCE to a redis-server of the recorded release, or of a newer one.
 A sequence on which pyredis differs from Redis is printed. If it is new, it is left out.
 Otherwise the recording stays as it is, and the exit status is 1.
 
@@ -27,11 +28,16 @@ def main() -> int:
     options = parser.parse_args()
     if options.explore is not None:
         reach.install()
-    from compat.recording import cases, tape  # these import the product
+    # These import the product.
+    from compat.environments import REFERENCE_VARIABLE, reference_release
+    from compat.recording import cases, tape
     from pyredis.tools.console import exit_on_signals
 
     exit_on_signals()
-    chosen = known = [each.case for each in tape.load()["chosen"]]
+    old = tape.load()["chosen"]
+    if not reference_release().has(old[0].release):
+        parser.error(f"set {REFERENCE_VARIABLE} to a redis-server {old[0].release} or newer")
+    chosen = known = [each.case for each in old]
     if options.explore is not None:
         chosen = cases.explore(known, options.explore, options.seed)
     fixed = list(cases.fixed())

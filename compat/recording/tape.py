@@ -13,8 +13,10 @@ from typing import Final, NamedTuple
 from compat.differential.propagation import Propagated
 from compat.differential.sequences import Argv, Step, read, text
 from compat.differential.tester import Difference, DifferentialTester
+from compat.environments import compared_with, reference_release
 from compat.recording.prose import without_prose
 from compat.servers import CLOSED, Follower, NoReplyError, Wire, real_time_ms
+from pyredis.protocol.specs.releases import RELEASES
 
 FILE: Final = Path(__file__).with_name("redis.json.xz")
 _SEED: Final = 1
@@ -39,6 +41,7 @@ class Tape(NamedTuple):
     received: list[str]  # on each connection
     statistics: list[int]
     propagated: list[tuple[int, list[str]]]
+    release: str = "8.8"
 
     @property
     def case(self) -> Case:
@@ -82,12 +85,14 @@ def _record(case: Case, redis: Follower) -> Tape:
     DifferentialTester(_SEED, [redis]).run(*case)
     received = [without_prose(bytes(wire.received)).decode("latin-1") for wire in wires]
     stream = [(db, [word.decode("latin-1") for word in argv]) for db, argv in redis.propagated]
-    return Tape(text(case.steps), case.small, case.streams, time_ms, received, redis.counts, stream)
+    observed = time_ms, received, redis.counts, stream, reference_release().name
+    return Tape(text(case.steps), case.small, case.streams, *observed)
 
 
 def replay(tape: Tape) -> None:
     """Run a recorded case on a new engine, at the recorded time. Raises as a live run does."""
-    DifferentialTester(_SEED, [Playback(tape)], lambda: tape.time_ms).run(*tape.case)
+    with compared_with(RELEASES[tape.release]):
+        DifferentialTester(_SEED, [Playback(tape)], lambda: tape.time_ms).run(*tape.case)
 
 
 def save(parts: dict[str, list[Tape]]) -> None:

@@ -5,7 +5,7 @@
     python -m compat.tcl --suite sentinel --jobs 4
     python -m compat.tcl --file unit/wait --file 02-failover
     python -m compat.tcl --suite cluster --extensions none
-    python -m compat.tcl --source redis-8.6.3         that tree's tests, compared with Redis 8.8
+    python -m compat.tcl --source redis-8.6.3         that tree's tests, compared with the reference
 
 The suites of the commands and of persistence are those of Redis 8.0, and are compared with Redis
 8.8. The others are those of the redis-server on PATH, and are compared with it.
@@ -46,7 +46,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from compat.environments import cache, redis_server, reference_command
+from compat.environments import cache, redis_server, reference_command, reference_release
 from compat.tcl.files import QUICK, RECENT, SUITES, files_of
 from compat.tcl.known import KNOWN, OUTDATED
 from compat.tcl.results import Comparison, Results, compare, row_for, tally
@@ -66,6 +66,8 @@ class Check:
     attempts: int
     extensions: str | None
     """The value of ``ha-extensions`` for pyredis, or None for the default of its users."""
+    release: str | None
+    """The release that pyredis announces, or None for its default."""
 
     def reference(self, file: str) -> Results:
         """Return the results of redis-server, from the cache if possible."""
@@ -95,6 +97,8 @@ class Check:
             for name, message in _unexpected(file, reference).items()
         ]
         arguments = [] if self.extensions is None else ["--ha-extensions", self.extensions]
+        if self.release is not None:
+            arguments += ["--announced-version", self.release]
         for attempt in range(1, self.attempts + 1):
             folder, start_s = self.logs / f"{_flat(file)}.{attempt}", time.monotonic()
             ours = self.runner.run(file, pyredis_subject(arguments), folder, KNOWN + OUTDATED)
@@ -217,7 +221,8 @@ def _check(suite: str, options: argparse.Namespace, logs: Path, stop: threading.
         shutil.rmtree(reference_cache, ignore_errors=True)
     reference_cache.mkdir(exist_ok=True)
     runner = Runner(tests, programs, options.timeout, stop)
-    return Check(runner, reference_cache, logs, options.attempts, options.extensions)
+    release = reference_release().name if suite in RECENT else None
+    return Check(runner, reference_cache, logs, options.attempts, options.extensions, release)
 
 
 def _run(options: argparse.Namespace, logs: Path) -> int:

@@ -95,6 +95,11 @@ KNOWN: Final[tuple[Known, ...]] = (
         "expire scan should skip dictionaries with lot's of empty buckets",
         _TABLES,
     ),
+    Known(
+        "unit/functions",
+        "LIBRARIES - test registration function name collision on same library",
+        "expects an error that Redis 8.12 no longer gives",
+    ),
     Known("unit/functions", "FUNCTION - async function flush rebuilds Lua VM *", _LAZY_COUNT),
     Known("unit/info", "errorstats: limit errors will not increase indefinitely", _LAZY_COUNT),
     Known(

@@ -259,7 +259,7 @@ class Config(Settings):
                 raise _failed(name, "can't set protected config")
             if row.not_loading and loading:
                 raise ConfigLoadingError("Redis is loading the dataset in memory")
-            if name.lower() in rows:
+            if any(row is earlier for earlier in rows.values()):  # also under another name
                 raise _failed(name, "duplicate parameter")
             rows[name.lower()] = row
         return rows

@@ -52,6 +52,7 @@ class LoggedCall(NamedTuple):
     argv: tuple[bytes, ...]
     peer: str
     name: bytes
+    argument_count: int  # before ``argv`` was cut
 
 
 class CommandLog:
@@ -79,7 +80,8 @@ class CommandLog:
             shown[-1] = b"... (%d more arguments)" % (len(request) - args_max + 1)
         time_s = self._ks.now_ms // 1000
         peer = session.address.peer
-        logged = LoggedCall(self._next_number, time_s, value, tuple(shown), peer, session.name)
+        number = self._next_number
+        logged = LoggedCall(number, time_s, value, tuple(shown), peer, session.name, len(argv))
         self.calls.appendleft(logged)
         self._next_number += 1
         while len(self.calls) > limit:

@@ -21,6 +21,7 @@ and removes their files. Any server can be pyredis, Redis or another compatible 
     waiting.py    polling with a timeout
     process.py    one process: start, call, pause, kill, restart
     layout.py     the configuration files of a deployment
+    foreign.py    the options that a release of Redis needs in such a deployment
     groups.py     running deployments: replication, Sentinel and Raft
     cluster.py    running clusters
     stand_in.py   pyredis with Redis' defaults, as the program ``STAND_IN``

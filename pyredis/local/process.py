@@ -19,6 +19,7 @@ from pyredis.base.system import linux, processes
 from pyredis.base.system.interpreter import child_environment
 from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.kinds import encode, quoted
+from pyredis.local.foreign import bus_options
 from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_cluster_port
 from pyredis.local.waiting import wait_until
@@ -478,4 +479,4 @@ class Member(Process):
             program: The start of the new command line, such as ``REDIS``.
         """
         self.node = self.node._replace(program=program)
-        self.command = [*program, str(self.config_path)]
+        self.command = [*program, str(self.config_path), *bus_options(self.node)]

@@ -76,14 +76,6 @@ def format_double(x: float) -> bytes:
     return _lay_out(text).encode()
 
 
-def format_scan_score(x: float) -> bytes:
-    """Return a score as ZSCAN of Redis 7.2 prints it for a large set: still 17 digits (%.17g).
-
-    ZSCAN of a small (listpack) set replies the stored text, which is `format_double`.
-    """
-    return b"%.17g" % x
-
-
 def format_grisu(x: float) -> bytes:
     """Return a double with exactly the digits that Redis prints, for DEBUG DIGEST.
 

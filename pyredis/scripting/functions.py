@@ -56,11 +56,9 @@ class Library:
         description: bytes | None,
         flags: list[bytes],
     ) -> str | None:
-        """Add a function to the library. Return an error message, or None on success."""
+        """Add a function, or replace one of that name. Return an error message, or None."""
         if not is_name(name):
             return BAD_NAME
-        if name in self.functions:
-            return "Function already exists in the library"
         known = parse_flags(flags)
         if known is None:
             return "unknown flag given"

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 Handler = Callable[..., Any]
 
-_HASHED: Final = (b"hashtable", b"skiplist")
+_HASHED: Final = (b"hashtable", b"btree")
 _PICKING: Final = ("RANDOMKEY", "SPOP", "SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER")
 
 

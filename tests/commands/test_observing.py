@@ -35,7 +35,7 @@ def test_hotkeys_attributes_traffic_to_keys(client: EngineClient) -> None:
     "options",
     [
         *("OTHER 1", "COUNT", "DURATION", "SAMPLE", "SLOTS", "SLOTS 1 0"),
-        *("COUNT 0", "COUNT 65", "DURATION 0", "DURATION 1000001", "SAMPLE 0"),
+        *("COUNT 0", "COUNT 65", "SAMPLE 0"),
     ],
 )
 def test_hotkeys_refuses_options_as_redis_does(both: DifferentialClient, options: str) -> None:

@@ -57,9 +57,7 @@ def test_a_script_gets_a_set_in_order(both: DifferentialClient, options: str) ->
 def test_sorting_a_sorted_set_matches_redis(both: DifferentialClient, options: str) -> None:
     _prepare(both)
     both("ZADD", "z", 3, 1, 2, 3, 1, 10, 4, 2)
-    both("OBJECT", "ENCODING", "z")
     both("SORT", "z", *options.split())
-    both("OBJECT", "ENCODING", "z")
 
 
 @pytest.mark.parametrize(

@@ -111,17 +111,17 @@ def test_encoding_depends_on_size(client: EngineClient) -> None:
     client("ZADD", "z", 1, 5)
     assert zset_of(client, b"z").encoding(None) == b"listpack"
     client("ZADD", "z", 1, "more")
-    assert zset_of(client, b"z").encoding(None) == b"skiplist"
+    assert zset_of(client, b"z").encoding(None) == b"btree"
     client("ZADD", "long", 1, "x" * 65)
-    assert zset_of(client, b"long").encoding(None) == b"skiplist"
+    assert zset_of(client, b"long").encoding(None) == b"btree"
     client("ZINCRBY", "z2", 1, "x" * 64)
     client("ZINCRBY", "z2", 1, "x" * 65)
-    assert zset_of(client, b"z2").encoding(None) == b"skiplist"
+    assert zset_of(client, b"z2").encoding(None) == b"btree"
 
 
 def test_many_pairs_make_a_new_set_large_at_once(client: EngineClient) -> None:
     client("ZADD", "z", *(["1", "a"] * 129))
-    assert zset_of(client, b"z").encoding(None) == b"skiplist"
+    assert zset_of(client, b"z").encoding(None) == b"btree"
     client("ZADD", "y", "1", "b", *(["1", "a"] * 127))
     assert zset_of(client, b"y").encoding(None) == b"listpack"
 
@@ -131,9 +131,9 @@ def test_encoding_limits_are_configurable() -> None:
     client("ZADD", "z", 1, "a", 1, "b")
     assert zset_of(client, b"z").encoding(None) == b"listpack"
     client("ZADD", "z", 1, "c")
-    assert zset_of(client, b"z").encoding(None) == b"skiplist"
+    assert zset_of(client, b"z").encoding(None) == b"btree"
     client("ZADD", "y", 1, "long")
-    assert zset_of(client, b"y").encoding(None) == b"skiplist"
+    assert zset_of(client, b"y").encoding(None) == b"btree"
 
 
 # Reading
@@ -223,8 +223,7 @@ def test_zscan_returns_all_members_of_a_large_set(client: EngineClient) -> None:
         cursor, page = client("ZSCAN", "z", cursor, "COUNT", 50)
         assert len(page) <= 100
         found.update(page[::2])
-        # A large set is scanned with 17 digits, a small one with the shortest text.
-        assert set(page[1::2]) == {b"0.10000000000000001"}
+        assert set(page[1::2]) == {b"0.1"}
         if cursor == b"0":
             break
     assert found == members
@@ -277,9 +276,9 @@ def test_request_larger_than_a_listpack_is_handled(client: EngineClient) -> None
     client("CONFIG", "SET", "zset-max-listpack-entries", "3")
     client("ZADD", "z", 1, "a", 1, "b")
     client("ZADD", "z", "XX", 1, "a", 1, "a", 1, "a", 1, "a")
-    assert client("OBJECT", "ENCODING", "z") == b"skiplist"
+    assert client("OBJECT", "ENCODING", "z") == b"btree"
     client("ZADD", "none", 1, "a")
     client("CONFIG", "SET", "zset-max-listpack-entries", "0")
     assert client("OBJECT", "ENCODING", "none") == b"listpack"
     client("ZINCRBY", "none", 1, "a")
-    assert client("OBJECT", "ENCODING", "none") == b"skiplist"
+    assert client("OBJECT", "ENCODING", "none") == b"btree"

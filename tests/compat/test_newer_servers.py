@@ -65,6 +65,17 @@ def test_everything_that_is_missing_has_a_reason() -> None:
     assert omissions.all_missing() == omissions.LISTED
 
 
+def test_the_command_lists_what_is_not_decided(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    redis, _ = omissions.references()
+    assert omissions.main([redis]) == 0
+    capsys.readouterr()
+    monkeypatch.setattr(omissions, "LISTED", omissions.LISTED - {"lookahead"})
+    assert omissions.main([redis]) == 1
+    assert capsys.readouterr().out == "lookahead\n"
+
+
 @pytest.mark.parametrize("roles", [("redis", "pyredis"), ("pyredis", "redis")])
 def test_replication_carries_the_commands_of_8_8(
     servers: dict[str, WireClient], roles: tuple[str, str]

@@ -1,4 +1,4 @@
-"""pyredis answers as Redis 8.8 did in the recording; see compat/README.md."""
+"""pyredis answers as Redis 8.12 did in the recording; see compat/README.md."""
 
 import ast
 import re

@@ -48,7 +48,8 @@ def test_the_cost_does_not_depend_on_the_indexes() -> None:
     client("ARMSET", "a", 0, "first", INDEX_MAX, "last")
     assert client("MEMORY", "USAGE", "a") < 4000
     assert client("AROP", "a", 0, INDEX_MAX, "USED") == 2
-    assert client("ARLASTITEMS", "a", 1 << 62) == [None, b"last"]
+    assert client("ARLASTITEMS", "a", 2) == [None, b"last"]
+    assert "count exceeds maximum" in str(client("ARLASTITEMS", "a", 1 << 62))
     assert "range exceeds maximum" in str(client("ARGETRANGE", "a", 0, INDEX_MAX))
     before = client("DEBUG", "DIGEST")
     client("ARSET", "a", INDEX_MAX, "other")

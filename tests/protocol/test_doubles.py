@@ -18,7 +18,6 @@ from pyredis.protocol.doubles import (
     add_long_doubles,
     format_double,
     format_long_double,
-    format_scan_score,
     parse_double,
     parse_doubles,
     parse_long_double,
@@ -62,7 +61,6 @@ def test_format_double_gives_the_expected_text(x: float, text: bytes) -> None:
 def test_formatted_double_round_trips(x: float) -> None:
     again = parse_double(format_double(x))
     assert struct.pack("d", again) == struct.pack("d", x)
-    assert parse_double(format_scan_score(x)) == x
 
 
 @settings(derandomize=True)
@@ -70,12 +68,6 @@ def test_formatted_double_round_trips(x: float) -> None:
 def test_printed_digits_are_those_of_repr(x: float) -> None:
     if abs(x) > 2**62 or x != int(x):
         assert Fraction(format_double(x).decode()) == Fraction(repr(x))
-
-
-def test_format_scan_score_prints_17_digits() -> None:
-    assert format_scan_score(3.3) == b"3.2999999999999998"
-    assert format_scan_score(1e20) == b"1e+20"
-    assert format_scan_score(2.0) == b"2"
 
 
 @pytest.mark.parametrize(

@@ -129,7 +129,6 @@ def test_fcall_matches_redis(both: DifferentialClient) -> None:
                         *("[{}] = 1", "description = {}", "description = 1", "FLAGS = {}"),
                     )
                 ),
-                "for i = 1, 2 do redis.register_function('a', function() end) end",
             )
         ),
     ],

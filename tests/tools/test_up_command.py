@@ -262,6 +262,17 @@ def test_standalone_server_has_the_given_port_and_no_other_client(up: Wrapper) -
 
 
 @pytest.mark.slow
+def test_valkey_server_announces_valkey(up: Wrapper) -> None:
+    port = local.free_port()
+    script = f"""
+        valkey-server --port {port} --save '' > /dev/null &
+        until valkey-cli -p {port} info server; do :; done
+        valkey-cli -p {port} shutdown
+    """
+    assert "valkey_version:9.2." in up.run("--", "sh", "-c", script).output
+
+
+@pytest.mark.slow
 def test_actions_find_the_commands_own_group_among_several(up: Wrapper) -> None:
     inner = "TMPDIR=/ pyredis up kill primary; redis-cli ping"
     script = f"pyredis up -- sh -c '{inner}'; redis-cli ping; pyredis up stop"

@@ -458,7 +458,9 @@ def geosearchstore(ctx: Context, destination: bytes, source: bytes, *args: bytes
     "GEORADIUS",
     arity=-6,
     flags="write denyoom movablekeys",
-    keys=first("RO access") + after("OW update", "STORE", 6) + after("OW update", "STOREDIST", 6),
+    keys=first("RO access")
+    + after("OW update incomplete", "STORE", 6)
+    + after("OW update incomplete", "STOREDIST", 6),
     since="3.2.0",
     complexity=_SEARCH_COST,
     usage="key longitude latitude radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "
@@ -527,7 +529,9 @@ def _around_position(
     "GEORADIUSBYMEMBER",
     arity=-5,
     flags="write denyoom movablekeys",
-    keys=first("RO access") + after("OW update", "STORE", 5) + after("OW update", "STOREDIST", 5),
+    keys=first("RO access")
+    + after("OW update incomplete", "STORE", 5)
+    + after("OW update incomplete", "STOREDIST", 5),
     since="3.2.0",
     complexity=_SEARCH_COST,
     usage="key member radius <M | KM | FT | MI> [WITHCOORD] [WITHDIST] [WITHHASH] "

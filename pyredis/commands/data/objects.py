@@ -51,7 +51,13 @@ def object_(ctx: Context) -> Reply:
 def object_encoding(ctx: Context, key: bytes) -> Reply:
     """Returns the internal encoding of the value at a key."""
     value = _lookup(ctx, key)
-    return None if value is None else type_of(value).encoding(value, ctx.config)
+    return None if value is None else announced_encoding(ctx, value)
+
+
+def announced_encoding(ctx: Context, value: Value) -> bytes:
+    """Return the name of a value's encoding in the announced release."""
+    encoding = type_of(value).encoding(value, ctx.config)
+    return b"skiplist" if encoding == b"btree" and not ctx.engine.release.has("8.12") else encoding
 
 
 @command(

@@ -12,8 +12,7 @@ A BY pattern without a ``*`` disables sorting, and LIMIT then slices the value d
 unordered set is still sorted, alphabetically, if the result is stored or the caller is a script,
 because its order in Redis is not deterministic.
 
-As in Redis, sorting a sorted set converts it to the `skiplist` encoding. The cost is O(n log n),
-regardless of LIMIT.
+The cost is O(n log n), regardless of LIMIT.
 """
 
 from collections.abc import Callable, Sequence
@@ -188,8 +187,6 @@ def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
         options.sorts = True
         options.alpha = True
         options.by = None
-    if kind is ZSet:
-        value.skiplist = True
     start, stop = _bounds(options, len(value))
     elements: Sequence[bytes]
     if not options.sorts:

@@ -65,10 +65,11 @@ def xinfo_stream(ctx: Context, key: bytes, *options: bytes) -> Reply:
     """Describes a stream; with FULL also its first entries and all groups."""
     stream = _stream(ctx, key)
     count = _full_count(ctx, options)
+    inlined_leaves = len(stream.nodes) if ctx.engine.release.has("8.12") else 0
     info: dict[bytes, Reply] = {
         b"length": stream.length,
         b"radix-tree-keys": len(stream.nodes),
-        b"radix-tree-nodes": stream.radix_nodes(),
+        b"radix-tree-nodes": stream.radix_nodes() - inlined_leaves,
         b"last-generated-id": format_id(stream.last_id),
         b"max-deleted-entry-id": format_id(stream.max_deleted_id),
         b"entries-added": stream.entries_added,

@@ -70,7 +70,8 @@ _GREATER: Final = (
 
 def _keys(start: int) -> tuple[KeySpec, ...]:
     """Return the key spec of XREAD or XREADGROUP: the first half of the arguments after STREAMS."""
-    return (KeySpec(("RO", "access"), AfterKeyword("STREAMS", start), KeyRange(last=-1, limit=2)),)
+    flags = "RO", "access", "incomplete"  # STREAMS may also be the name of a group or consumer
+    return (KeySpec(flags, AfterKeyword("STREAMS", start), KeyRange(last=-1, limit=2)),)
 
 
 @command(

@@ -17,7 +17,7 @@ from pyredis.data.keyspace.database import WRONGTYPE, Database
 from pyredis.data.structures.zset import NEW, SAME, ZSet
 from pyredis.engine.context import Context
 from pyredis.engine.limits import repeated_picks
-from pyredis.protocol.doubles import format_double, format_scan_score, parse_double
+from pyredis.protocol.doubles import parse_double
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Scored
 from pyredis.protocol.specs.registry import CommandGroup, first
@@ -437,5 +437,4 @@ def zscan(ctx: Context, key: bytes, cursor: bytes, *options: bytes) -> Reply:
         entries = [entry for entry in entries if matches(entry[1])]
     if not chosen.values:
         return scan_reply(place, [member for _, member in entries])
-    text = format_scan_score if zset.skiplist else format_double
-    return scan_reply(place, Scored(entries).flattened(text))
+    return scan_reply(place, Scored(entries).flattened())

@@ -12,6 +12,7 @@ from pyredis.protocol.specs.registry import CommandGroup
 
 command = CommandGroup("server")
 
+_CPU_TIME_NOT_MEASURED: Final = 0  # as in Redis with off-cpu-tracking no
 _TYPE: Final = "type=<SLOW | LARGE-REQUEST | LARGE-REPLY>"
 
 
@@ -19,11 +20,22 @@ def _count(arg: bytes) -> int:
     return integer_in(arg, -1, INT64_MAX, "ERR count should be greater than or equal to -1")
 
 
-def _latest(log: CommandLog, count: int) -> Reply:
-    return [
-        [call.number, call.time_s, call.value, list(call.argv), call.peer.encode(), call.name]
-        for call in islice(log.calls, None if count < 0 else min(count, len(log.calls)))
-    ]
+def _latest(log: CommandLog, count: int, *, is_extended: bool = False) -> Reply:
+    entries = []
+    for call in islice(log.calls, None if count < 0 else min(count, len(log.calls))):
+        peer = call.peer.encode()
+        entry: list[Reply] = [
+            call.number,
+            call.time_s,
+            call.value,
+            list(call.argv),
+            peer,
+            call.name,
+        ]
+        if is_extended:
+            entry += (call.argument_count, _CPU_TIME_NOT_MEASURED)
+        entries.append(entry)
+    return entries
 
 
 def _log(ctx: Context, kind: bytes) -> CommandLog:
@@ -57,7 +69,10 @@ def slowlog(ctx: Context) -> Reply:
     since="2.2.12",
     complexity="O(N) to list N entries.",
     usage="[count]",
-    history=[("4.0.0", "Entries include the client's address and name.")],
+    history=[
+        ("4.0.0", "Entries include the client's address and name."),
+        ("8.10.0", "Entries include the number of arguments, and a field for the CPU time."),
+    ],
 )
 def slowlog_get(ctx: Context, *args: bytes) -> Reply:
     """Returns the latest entries of the slow log, 10 by default, -1 for all."""
@@ -65,7 +80,9 @@ def slowlog_get(ctx: Context, *args: bytes) -> Reply:
         raise Error(
             "ERR unknown subcommand or wrong number of arguments for 'GET'. Try SLOWLOG HELP."
         )
-    return _latest(ctx.engine.logs.slow, _count(args[0]) if args else 10)
+    count = _count(args[0]) if args else 10
+    # Some clients of older releases reject an entry with more than six fields.
+    return _latest(ctx.engine.logs.slow, count, is_extended=ctx.engine.release.has("8.10"))
 
 
 @command(

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 
 from pyredis.base.starting import importing
 from pyredis.commands.args import INT64_MAX, integer, integer_in
+from pyredis.commands.data.objects import announced_encoding
 from pyredis.commands.server.config import allowed, rewrite
 from pyredis.config.kinds import decode
 from pyredis.data.codec.codes import VERSION_DEFAULT
@@ -432,7 +433,7 @@ def _object(ctx: Context, key: bytes) -> Reply:
     idle_s = 0 if ctx.ks.access_policy == "lfu" else ctx.db.access.idle_seconds(key)
     text = (
         f"Value at:{id(value):#x} refcount:1 "
-        f"encoding:{record.encoding(value, ctx.config).decode()} "
+        f"encoding:{announced_encoding(ctx, value).decode()} "
         f"serializedlength:{_serialized_bytes(value, compresses=ctx.config.rdbcompression)} "
         f"lru:{(ctx.ks.lru_clock - idle_s) & _LRU_CLOCK_MAX} lru_seconds_idle:{idle_s}"
     )

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 command = CommandGroup("scripting", acl="scripting")
 
-_FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
+_FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys script_runner"
 _COMPLEXITY = "That of the function's code, and of the commands that it calls."
 _UNKNOWN_USE = "A function may access its keys in any way, so all kinds of access are assumed."
 _TO_ALL = "request_policy:all_shards response_policy:all_succeeded"

@@ -51,8 +51,8 @@ def hotkeys_start(
         if word == b"COUNT" and values:
             options.count = integer_in(values[0], 1, 64, "ERR COUNT must be between 1 and 64")
         elif word == b"DURATION" and values:
-            error = "ERR DURATION must be between 1 and 1000000"
-            options.duration_s = integer_in(values[0], 1, 1_000_000, error)
+            error = "ERR DURATION must be between 0 and 1000000"
+            options.duration_s = integer_in(values[0], 0, 1_000_000, error)
         elif word == b"SAMPLE" and values:
             error = "ERR SAMPLE ratio must be positive"
             options.sample_ratio = integer_in(values[0], 1, INT32_MAX, error)

@@ -43,7 +43,7 @@ command = CommandGroup("server", acl="connection")
 _FLAGS: Final = tuple(
     "write readonly denyoom module admin pubsub noscript blocking loading stale skip_monitor "
     "skip_slowlog asking fast no_auth no_mandatory_keys no_async_loading no_multi movablekeys "
-    "allow_busy".split()
+    "allow_busy script_runner".split()
 )
 """The flags that COMMAND reports, in Redis' order. ``may_replicate`` is internal and omitted."""
 

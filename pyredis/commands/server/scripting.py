@@ -11,7 +11,7 @@ from pyredis.scripting.manager import NO_SCRIPT
 
 command = CommandGroup("scripting", acl="scripting")
 
-_FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys"
+_FLAGS = "noscript stale skip_monitor no_mandatory_keys movablekeys script_runner"
 _COMPLEXITY = "That of the script's code, and of the commands that it calls."
 _UNKNOWN_USE = "A script may access its keys in any way, so all kinds of access are assumed."
 _NO_DEBUGGER = (

@@ -384,7 +384,9 @@ class Stream:
             surplus = self.length - length
             if surplus <= 0 or (limit and removed + count > limit):
                 break
-            whole = count <= surplus and node.last_id < min_id
+            # A partial trim that would leave only deleted entries frees the node, too.
+            last_id = node.ids[-1] if node.ids and not whole_nodes else node.last_id
+            whole = count <= surplus and last_id < min_id
             if whole:
                 freed += 1
             elif whole_nodes:

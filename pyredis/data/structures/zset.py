@@ -167,7 +167,7 @@ class ZSet:
 
     def encoding(self, limits: object) -> bytes:
         """Return the encoding name reported by OBJECT ENCODING. `limits` is unused."""
-        return b"skiplist" if self.skiplist else b"listpack"
+        return b"btree" if self.skiplist else b"listpack"
 
     def convert_for(self, member: bytes, max_entries: int, max_value: int) -> None:
         """Switch to the skiplist encoding if adding this new member would exceed a limit. O(1).

@@ -19,7 +19,7 @@ until its connection closes. The rest of its transaction must not run with anoth
 permissions; in Redis it runs as ``default``.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, Protocol
 
 from pyredis.config.kinds import encode
@@ -299,9 +299,10 @@ class AclEnforcer:
         self._refresh()
 
     def _disconnect_deleted_users(self) -> None:
-        """Disconnect the clients whose user no longer exists."""
+        """Disconnect the clients that a deleted user has logged in or subscribed."""
         for session in list(self._engine.sessions.values()):
-            if session.user is not None and session.user not in self._acl.users:
+            names = {session.user, *(owner for owner, _, _ in _subscriptions(session))}
+            if any(name is not None and name not in self._acl.users for name in names):
                 self._kill(session)
 
     def _disconnect_denied_subscribers(self, old: dict[bytes, User]) -> None:
@@ -314,8 +315,11 @@ class AclEnforcer:
         if not narrowed:
             return
         for session in list(self._engine.sessions.values()):
-            name = session.user
-            if name in narrowed and not _may_keep_subscriptions(users[name], session):
+            if not all(
+                users[owner].may_subscribe(name, is_pattern=is_pattern)
+                for owner, name, is_pattern in _subscriptions(session)
+                if owner in narrowed
+            ):
                 self._kill(session)
 
     def _kill(self, session: Session) -> None:
@@ -402,9 +406,8 @@ def _narrowed(old: User, new: User) -> bool:
     return before is None or not before <= after
 
 
-def _may_keep_subscriptions(user: User, session: Session) -> bool:
-    """Return whether the user may access every channel and pattern the session subscribes to."""
-    channels = (*session.channels, *session.shard_channels)
-    return all(map(user.may_subscribe, channels)) and all(
-        user.may_subscribe(pattern, is_pattern=True) for pattern in session.patterns
-    )
+def _subscriptions(session: Session) -> Iterator[tuple[bytes | None, bytes, bool]]:
+    """Yield (the user who made it, its name, whether that is a pattern) for each subscription."""
+    for held in (session.channels, session.shard_channels, session.patterns):
+        for name, owner in held.items():
+            yield owner, name, held is session.patterns

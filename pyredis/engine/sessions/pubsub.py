@@ -117,13 +117,13 @@ def only_messages(reply: Any) -> Any:
 
 def _add(
     registry: dict[bytes, dict[Session, None]],
-    own: dict[bytes, None],
+    own: dict[bytes, bytes | None],
     session: Session,
     name: bytes,
 ) -> bool:
     if name in own:
         return False
-    own[name] = None
+    own[name] = session.user
     session.names_bytes += weight(name) + _ENTRY_BYTES
     if name in registry:
         registry[name][session] = None
@@ -134,7 +134,7 @@ def _add(
 
 def _drop(
     registry: dict[bytes, dict[Session, None]],
-    own: dict[bytes, None],
+    own: dict[bytes, bytes | None],
     session: Session,
     name: bytes,
 ) -> bool:

@@ -228,9 +228,10 @@ class Session:
         # Why EXEC will fail: a watched key has changed ("cas"), or a command was rejected.
         self.dirty_exec: Literal["", "cas", "error"] = ""
         self.watching: dict[tuple[Database, bytes], bool] = {}
-        self.channels: dict[bytes, None] = {}
-        self.patterns: dict[bytes, None] = {}
-        self.shard_channels: dict[bytes, None] = {}
+        # Each subscription has the user who made it, since a client can log in as another later.
+        self.channels: dict[bytes, bytes | None] = {}
+        self.patterns: dict[bytes, bytes | None] = {}
+        self.shard_channels: dict[bytes, bytes | None] = {}
         self.names_bytes = 0  # memory used by subscriptions, watched keys and tracked prefixes
         self.blocked: Blocked | None = None
         self.postponed = False  # its next command waits for a pause, measurement or script to end

@@ -329,8 +329,11 @@ def arlastitems(ctx: Context, key: bytes, count: bytes, *options: bytes) -> Repl
     array = ctx.db.read_as(key, SparseArray)
     if array is None:
         return []
-    positions = array.backwards_from((array.cursor or array.length) - 1)
-    newest_first = list(islice(positions, min(wanted, array.count)))
+    wanted = min(wanted, array.length)
+    if wanted > max(array.count, _RANGE_MAX):  # a sparse array would give an endless row of nulls
+        raise Error(f"ERR count exceeds maximum of {_RANGE_MAX} items")
+    positions = array.backwards_from(min(array.cursor or array.length, array.length) - 1)
+    newest_first = list(islice(positions, wanted))
     return newest_first if options else newest_first[::-1]
 
 

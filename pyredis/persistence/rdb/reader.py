@@ -22,11 +22,11 @@ from pyredis.data.codec.crc import crc64
 from pyredis.data.codec.encoding import Source, Truncated, Unsupported, small_string_at, unknown
 from pyredis.data.codec.module_data import skip_fields
 from pyredis.data.datatypes import active_times
+from pyredis.data.datatypes.compact_hashes import read_template
 from pyredis.data.datatypes.packed import KINDS, LOAD_ERRORS, Listpack, pack
 from pyredis.data.datatypes.registry import find_module_type
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
-from pyredis.persistence.rdb.compact_hashes import read_template
 from pyredis.persistence.rdb.dialects import Dialect, dialect_of, read_header
 from pyredis.persistence.rdb.format import (
     AUX,

@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from pyredis.data.codec import codes, listpack
 from pyredis.data.codec.encoding import Source, Unsupported, unknown
+from pyredis.data.datatypes import compact_hashes
 from pyredis.data.datatypes.base import CollectionType, DataType, Decoder
 from pyredis.data.datatypes.registry import DECODERS
 from pyredis.data.structures.limits import Limits
-from pyredis.persistence.rdb import compact_hashes
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Value

@@ -123,3 +123,4 @@ RELEASES: Final = {
     ]
 }
 """All releases by name. Those of one product are sorted from the newest to the oldest."""
+NEWEST_VALKEY: Final = next(each for each in RELEASES.values() if each.product == "valkey")

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 _NAMES_BY_TYPE: Final = {
     "integer": "bit bits client-id cluster-bus-port config-epoch count cursor db destination-db "
-    "end end-slot endslot entries-added entries-read frequency ifdeq-digest ifdne-digest "
+    "end end-slot endslot entries-added entries-read frequency "
     "increment index index1 index2 len limit maxage milliseconds min-idle-time "
     "min-match-len ms num-matches numfields numids numkeys numlocal numranges numreplicas "
     "offset port protover rank seconds slot start start-slot startslot stop timeout ttl version "

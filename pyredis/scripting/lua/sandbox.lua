@@ -65,7 +65,7 @@ box.protect, box.real_of, box.READONLY = protect, real_of, READONLY
 
 -- Real Redis has a light userdata here, which no Lua code can make.
 local null = newproxy(true)
-getmetatable(null).__tostring = function() return "userdata: (nil)" end
+getmetatable(null).__tostring = function() return "userdata: <opaque>" end
 getmetatable(null).__metatable = false
 box.null = null
 
@@ -283,8 +283,15 @@ globals.ipairs = ipairs
 globals.rawequal = rawequal
 globals.select = select
 globals.tonumber = tonumber
-globals.tostring = tostring
 globals.type = type
+
+-- An address would help to attack the process, and would differ between the runs of a simulation.
+function globals.tostring(...)
+  if select("#", ...) == 0 then error("bad argument #1 to 'tostring' (value expected)", 2) end
+  local text, kind = tostring(...), type((...))
+  if kind == "string" or kind == "number" or type(text) ~= "string" then return text end
+  return (gsub(text, "^" .. kind .. ": %x[%xx]+$", kind .. ": <opaque>"))
+end
 
 -- Strings
 

@@ -94,8 +94,23 @@ def listen_tcp(
     return found
 
 
+def _is_in_use(path: str) -> bool:
+    with sockets.unix_socket() as probe:
+        probe.setblocking(False)  # noqa: FBT003
+        try:
+            probe.connect(path)
+        except OSError as error:
+            return error.errno == errno.EAGAIN  # the server's backlog is full
+    return True
+
+
 def listen_unix(path: str, permissions: int, backlog: int, group: str = "") -> Listener:
-    """Listen on a Unix socket, replacing any file at ``path``. Raises ListenError."""
+    """Listen on a Unix socket, replacing a file at ``path`` that no server listens on.
+
+    Raises ListenError.
+    """
+    if _is_in_use(path):
+        raise ListenError(f"Unix socket {path} is already in use")
     sock = sockets.unix_socket()
     try:
         with contextlib.suppress(OSError):

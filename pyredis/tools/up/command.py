@@ -60,7 +60,7 @@ HELP: Final = f"""\
   pyredis up [KIND] -- COMMAND   any of these, for as long as a command runs
 
 A command gets free ports unless you give --port, the variables of "up env" such
-as REDIS_URL, and pyredis as redis-server, redis-sentinel and redis-cli.
+as REDIS_URL, and pyredis as redis-server, redis-cli, valkey-server and so on.
 Its group loses what Redis would lose, unless you give --keep or --production.
 
 For clients in a container or on another machine, add --host and --requirepass.

@@ -42,7 +42,7 @@ EXAMPLES = {
     "small set": Example(b"set", b"listpack", ["SADD k a b"], "SADD k x"),
     "set": Example(b"set", b"hashtable", ["SADD k " + repeated("m{}")], "SADD k x"),
     "small zset": Example(b"zset", b"listpack", ["ZADD k 1.5 a inf b"], "ZADD k 2 a"),
-    "zset": Example(b"zset", b"skiplist", ["ZADD k " + repeated("{0} m{0}")], "ZADD k 2 x"),
+    "zset": Example(b"zset", b"btree", ["ZADD k " + repeated("{0} m{0}")], "ZADD k 2 x"),
     "small hash": Example(b"hash", b"listpack", ["HSET k f1 v"], "HSET k f1 x"),
     "hash": Example(b"hash", b"hashtable", ["HSET k " + repeated("f{} v")], "HSET k f1 x"),
     "small hash with TTL": Example(

@@ -246,11 +246,11 @@ def test_the_encoding_never_goes_back() -> None:
         assert zset.encoding(None) == b"listpack"
         zset.convert_for(b"%d" % number, 128, 64)
         zset.add(b"%d" % number, 0.0)
-    assert zset.encoding(None) == b"skiplist"
+    assert zset.encoding(None) == b"btree"
     zset.pop_many(False, 128)
-    assert zset.encoding(None) == zset.copy().encoding(None) == b"skiplist"
+    assert zset.encoding(None) == zset.copy().encoding(None) == b"btree"
     assert build((b"x" * 64, 1.0)).encoding(None) == b"listpack"
-    assert build((b"x" * 65, 1.0)).encoding(None) == b"skiplist"
+    assert build((b"x" * 65, 1.0)).encoding(None) == b"btree"
 
 
 def test_only_large_sets_keep_the_sign_of_zero() -> None:
