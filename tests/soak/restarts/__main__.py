@@ -10,10 +10,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from compat.environments import redis_server
+from compat.restarts.disks import hide_mounts
 from pyredis import local
 from pyredis.lab.simulator import reduced_gc
 from pyredis.tools.lab.arguments import seed_range
-from tests.soak.restarts.processes import Processes, hide_mounts
+from tests.soak.restarts.processes import Processes
 from tests.soak.restarts.rules import Excuse
 from tests.soak.restarts.search import MakeMachines, Result, run, shrink, with_crashes
 from tests.soak.restarts.simulated import Simulated

@@ -89,7 +89,9 @@ class Acts:
         reply = self.machines.ask(server.name, *words)
         if reply is NO_ANSWER or not isinstance(reply, Failure):
             return True
-        if not (may_fail or (server.may_refuse and reply.startswith("MISCONF"))):
+        may_fail |= server.may_refuse and reply.startswith("MISCONF")
+        may_fail |= self.pair.may_fail_to_sync and "already in progress" in reply
+        if not may_fail:
             raise ViolationError(Rule.REFUSED, f"{server.name} answers {words[0]} with {reply}")
         return False
 
@@ -138,8 +140,9 @@ class Acts:
             server.snapshots = {data}
 
     def _save(self, server: Server) -> None:
-        self._command(server, "SAVE", may_fail=server.is_full)
-        self._expect_save(server, server.data)
+        if self._command(server, "SAVE", may_fail=server.is_full):
+            self._expect_save(server, server.data)
+        server.may_refuse |= server.is_full
 
     def _bgsave(self, server: Server, busy: str = "") -> None:
         is_rewriting = server.has_aof and (server.was_full or "rewrites" in server.settings)

@@ -68,8 +68,6 @@ class Judge:
         """Wait until nothing is under way. Return whether the replica follows the primary."""
         pair, machines = self.pair, self.machines
         primary, replica = pair.primary, pair.replica
-        may_fail = replica.was_full or primary.may_refuse
-        may_fail |= primary.was_full and "disk-sync" in primary.settings
         start_s, pause_s = machines.now_s, 0.003
         while True:
             machines.wait(pause_s)
@@ -84,7 +82,8 @@ class Judge:
             waited_s = machines.now_s - start_s
             if not busy and (len(infos) < 2 or _is_linked(*infos)):
                 return len(infos) == 2
-            if not busy and may_fail and waited_s > _FAILING_SYNC_S:
+            is_loading = any(info.get("loading") != "0" for info in infos)
+            if pair.may_fail_to_sync and not is_loading and waited_s > _FAILING_SYNC_S:
                 return False
             if waited_s > _SETTLE_S:
                 problem = ", ".join(busy) or "the replica does not follow"

@@ -290,6 +290,13 @@ class Pair:
         self.owed: Outcomes = {}  # the primary's data at its end, if the replica was in step
         self.has_lost_writes = False  # a client has written before the replica could answer
 
+    @property
+    def may_fail_to_sync(self) -> bool:
+        """Whether a full disk may keep the replica from following, so that it tries on and on."""
+        primary = self.primary
+        needs_disk = primary.was_full and "disk-sync" in primary.settings
+        return self.replica.was_full or primary.may_refuse or needs_disk
+
     def release(self) -> None:
         """Note that the primary need not take the replica's data."""
         self.owed, self.is_in_step = {}, False

@@ -1,13 +1,13 @@
 """The machines as real processes, each with a small disk of its own. This needs Linux and root."""
 
 import contextlib
-import os
 import shutil
 import subprocess
 import tempfile
 import time
 from pathlib import Path
 
+from compat.restarts import disks
 from pyredis import local
 from pyredis.protocol.client.blocking import Target, TransportError
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
@@ -18,30 +18,21 @@ from tests.soak.restarts.steps import SERVERS
 _REPLY_S = 20
 
 
-def hide_mounts() -> None:
-    """Give this process its own mounts, so that none outlives it. Call this before any thread."""
-    os.unshare(os.CLONE_NEWNS)
-    subprocess.run(["mount", "--make-rprivate", "/"], check=True)
-
-
 class Processes:
     """``Machines`` without power cuts and without crashes at a chosen disk operation."""
 
     def __init__(self, program: local.Program, *, is_redis: bool) -> None:
         self.is_redis = is_redis
         self._program = program
-        self._root = Path(tempfile.mkdtemp(prefix="pyredis-restarts-"))
-        self._servers = {}
+        self._resources = contextlib.ExitStack()
+        root = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
+        self._servers, self._folders = {}, {}
         for name in SERVERS:
+            disk = disks.small_disk(root / name / "disk", "2m")
+            self._folders[name] = self._resources.enter_context(disk)
             target = Target(local.HOST, local.free_port())
-            self._servers[name] = local.Process((), target, self._root / name, name)
-            disk = self._folder(name).parent
-            disk.mkdir()
-            subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "tmpfs", disk], check=True)
-            self._folder(name).mkdir()
-
-    def _folder(self, name: str) -> Path:
-        return self._root / name / "disk" / "data"
+            self._servers[name] = local.Process((), target, root / name, name)
+            self._resources.callback(self._servers[name].close)
 
     @property
     def now_s(self) -> float:
@@ -49,7 +40,7 @@ class Processes:
 
     def start(self, name: str, directives: dict[str, str]) -> None:
         server = self._servers[name]
-        own = {"port": server.port, "bind": local.HOST, "dir": self._folder(name)}
+        own = {"port": server.port, "bind": local.HOST, "dir": self._folders[name]}
         lines = {**own, "repl-diskless-sync-delay": "0", **directives}
         path = server.folder / "redis.conf"
         path.write_text("".join(f"{key} {value or '""'}\n" for key, value in lines.items()))
@@ -86,13 +77,7 @@ class Processes:
         (server.pause if is_suspended else server.resume)()
 
     def fill(self, name: str, *, is_full: bool) -> None:
-        ballast = self._folder(name).parent / "ballast"
-        if is_full:
-            with contextlib.suppress(OSError), ballast.open("ab", buffering=0) as file:
-                while True:
-                    file.write(bytes(1 << 16))
-        else:
-            ballast.unlink(missing_ok=True)
+        disks.fill(self._folders[name], is_full=is_full)
 
     def files(self, name: str) -> Files:
         """Read the folder until it is the same twice, since a rewrite can begin at any time."""
@@ -102,14 +87,14 @@ class Processes:
         return again
 
     def _read(self, name: str) -> Files:
-        folder, files = self._folder(name), {}
+        folder, files = self._folders[name], {}
         for path in folder.rglob("*"):
             with contextlib.suppress(FileNotFoundError, IsADirectoryError):
                 files[str(path.relative_to(folder))] = path.read_bytes()
         return files
 
     def put(self, name: str, files: Files) -> None:
-        folder, old = self._folder(name), self.files(name)
+        folder, old = self._folders[name], self.files(name)
         for gone in old.keys() - files.keys():
             (folder / gone).unlink()
         for each, content in files.items() - old.items():
@@ -124,7 +109,4 @@ class Processes:
 
     def close(self) -> None:
         """Kill the servers, and remove their disks."""
-        for name, server in self._servers.items():
-            server.close()
-            subprocess.run(["umount", "--lazy", self._folder(name).parent], check=True)
-        shutil.rmtree(self._root)
+        self._resources.close()

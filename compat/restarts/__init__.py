@@ -1,0 +1,1 @@
+"""Restarts and restores that once went wrong, as scripts on real processes beside Redis."""
