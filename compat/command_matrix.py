@@ -87,7 +87,7 @@ def page() -> str:
         "",
         "The state of every command and subcommand of Redis, computed from the command table and",
         "the differential test.",
-        "*Differs* is from Redis 8.8. Commands of Sentinel and of bundled modules are not listed.",
+        "*Differs* is from Redis 8.12. Commands of Sentinel and of bundled modules are not listed.",
         "",
         "| new in | done | differs | missing |",
         "|---|---:|---:|---:|",

@@ -30,7 +30,7 @@ SUITES: Final = {
 """The glob patterns of each suite."""
 
 RECENT: Final = ("commands", "persistence")
-"""The suites that come from Redis 8.0, and are compared with the reference, which pyredis announces.
+"""The suites that come from Redis 8.0, and are compared with the reference.
 
 Those of Redis 7.0 check encodings that have changed since, and lack the expiry of hash fields.
 """

@@ -79,7 +79,7 @@ def directives():
         "# Configuration directives",
         "",
         "A directive is a line of the configuration file, or an option `--name value`. Unless a "
-        "remark says otherwise, it means the same as in Redis 8.8, and `CONFIG SET` can change it.",
+        "remark says otherwise, it means the same as in Redis, and `CONFIG SET` can change it.",
         "",
         "## Data servers",
     ]

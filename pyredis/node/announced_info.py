@@ -1,6 +1,6 @@
 """INFO in the terms of the announced release (``announced-version``).
 
-``info.py`` writes the fields of Redis 8.8. Valkey has renamed some fields since its version 8.0,
+``info.py`` writes the fields of Redis. Valkey has renamed some fields since its version 8.0,
 has added others, and lacks those that Redis added after the fork. An older Redis keeps all fields,
 except in the lines of databases, whose form some clients rely on.
 """
