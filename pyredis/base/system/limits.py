@@ -77,6 +77,8 @@ _LINKED_MODULES: Final = ("binascii", "zlib")
 _COMMON_MODULES: Final = """array bisect collections copy dataclasses decimal enum fractions
     functools hashlib heapq itertools json math operator random re statistics string struct time
     typing uuid __future__ encodings.ascii encodings.latin_1""".split()
+# What those import only when a feature is used, such as ``@dataclass(slots=True)``
+_LAZY_MODULES: Final = ("contextlib", "inspect", "unicodedata", "warnings")
 
 # Landlock's system calls, which have the same numbers on all machines, and its rights
 _LANDLOCK_CREATE_RULESET: Final = 444
@@ -198,7 +200,7 @@ def _confine(*, has_memory_limit: bool) -> Restrictions:
     _import_all(_LINKED_MODULES)
     has_landlock = _restrict_files(call)
     if not has_landlock:
-        _import_all(_COMMON_MODULES)
+        _import_all([*_COMMON_MODULES, *_LAZY_MODULES])
     program = ctypes.create_string_buffer(_filter(_machine(), can_open=has_landlock))
     header = _SOCK_FPROG.pack(len(program) // _SOCK_FILTER.size, ctypes.addressof(program))
     is_confined = call("prctl", _PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, header, 0, 0) == 0

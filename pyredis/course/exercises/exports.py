@@ -39,7 +39,9 @@ _MOODLE: Final = re.compile(
     r"(?P<name>.+?)(?:_(?P<id>\d+))?_assignsubmission_[a-z]+(?:_(?P<file>.*))?"
 )
 _CANVAS: Final = re.compile(
-    r"(?!\d)(?:(?P<name>[^ .]*?)_)??(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
+    # A date, as in 2027_01_15_ada.py, is no name with an ID. Only a name can begin with a digit.
+    r"(?!\d{4}_\d\d_\d\d_|\d\d_\d\d_20\d\d_)(?:(?!\d)|(?P<name>[^ .]*?)_)"
+    r"(?:(?i:late)_)?(?P<id>\d+|anon_[A-Za-z0-9]{5})_"
     r"(?:\d+_|(?=(?:text|link)\.html$))(?P<file>.+)"
 )
 _EMPTY: Final = "{} is empty"

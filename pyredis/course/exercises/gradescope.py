@@ -10,6 +10,7 @@ submission it puts the student's files into ``submission/``, runs ``run_autograd
 import io
 import json
 import sys
+import sysconfig
 import zipfile
 from collections.abc import Iterator
 from importlib import import_module, metadata
@@ -34,7 +35,7 @@ if ! python3 -m venv tools; then
 fi
 # The image's own Python may be too old. uv then downloads one.
 tools/bin/python -m pip install uv
-UV_PYTHON_INSTALL_DIR="$PWD/python" tools/bin/uv venv --seed --python 3.14 venv
+UV_PYTHON_INSTALL_DIR="$PWD/python" tools/bin/uv venv --seed --python {python} venv
 venv/bin/python -m pip install -r requirements.txt
 venv/bin/python -m compileall -q pyredis
 """
@@ -100,7 +101,8 @@ def archive(name: str, grader: FileGrader) -> bytes:
     }
     needed = [each for each in metadata.requires("pyredis-server") or () if "extra ==" not in each]
     files = {
-        "setup.sh": _SETUP.encode(),
+        # Students write for the Python that their lecturer grades with.
+        "setup.sh": _SETUP.format(python=sysconfig.get_python_version()).encode(),
         "run_autograder": _RUN.encode(),
         "requirements.txt": "\n".join([*needed, ""]).encode(),
         "settings.json": json.dumps(settings).encode(),

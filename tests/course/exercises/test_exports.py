@@ -88,6 +88,23 @@ def test_each_student_has_one_row(export):
     assert ignored == ["marks.csv"]
 
 
+def test_a_name_on_canvas_may_begin_with_a_digit(export):
+    files = {
+        "1a_31_9001_vote-rule.py": "a",
+        "1a_31_9002_notes.pdf": "",
+        "20271234_LATE_32_9003_vote-rule.py": "b",
+        "20275678_33_9004_vote-rule.py": "c",
+        "2027_01_15_ada.py": "d",
+    }
+    found, _ = read_export(export(files), RULE)
+    assert [(*each.student, each.text) for each in found] == [
+        ("1a", "31", "a"),
+        ("20271234", "32", "b"),
+        ("20275678", "33", "c"),
+        ("2027_01_15_ada", "", "d"),
+    ]
+
+
 def test_what_cannot_be_graded_has_a_row_with_the_reason(export):
     cases = {
         "a_1_11_a.ipynb": ("{}", "no .py file, only a.ipynb"),

@@ -26,6 +26,7 @@ def install(root: Path, *arguments: str) -> None:
     with zipfile.ZipFile(root / "autograder.zip") as archive:
         archive.extractall(root / "source")
         assert archive.getinfo("run_autograder").external_attr >> 16 & 0o111
+        assert b"--python %d.%d " % sys.version_info[:2] in archive.read("setup.sh")
     (root / "submission").mkdir()
     users = [{"email": "ada@example.org", "id": 1, "name": "Ada"}]
     (root / "submission_metadata.json").write_text(json.dumps({"users": users}))

@@ -134,6 +134,18 @@ def test_code_that_gets_no_cpu_does_not_fail(monkeypatch: pytest.MonkeyPatch) ->
         assert module.call("slot_of", (b"foo",)).value == 12182
 
 
+# Features of common modules that import another module when they are used
+LAZY_IMPORTS = r"""
+import dataclasses, typing
+@dataclasses.dataclass(slots=True)
+class Point:
+    x: int
+assert Point.__doc__
+typing.ContextManager
+re.compile(r"\N{DIGIT ONE}")
+"""
+
+
 @pytest.mark.skipif(not system.IS_LINUX, reason="confinement needs Linux")
 def test_without_landlock_no_file_can_be_opened(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -141,7 +153,8 @@ def test_without_landlock_no_file_can_be_opened(
     text = Path(limits.__file__).read_text().replace("= 444", "= 9999")  # an unknown system call
     (tmp_path / "limits.py").write_text(text)
     monkeypatch.setattr(limits, "__file__", str(tmp_path / "limits.py"))
-    with isolated(f"import re, os\n{SOLUTION}\nread = open", "my.py", limits=Limits()) as module:
+    source = f"import re, os\n{LAZY_IMPORTS}\n{SOLUTION}\nread = open"
+    with isolated(source, "my.py", limits=Limits()) as module:
         assert module.is_confined
         assert "lacks Landlock" in module.warnings[0]
         assert module.call("slot_of", (b"foo",)).value == 12182
