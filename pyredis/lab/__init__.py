@@ -7,6 +7,7 @@ enforces. Read them in this order:
     tracebacks.py   the places of an exception in the server's code
     nodes/          a host with one process, and the data server as its program; also wording.py
     measures.py     the names of counters, durations and the phases of an outage
+    quantities.py   numbers, times and sizes as people type them
     history/        histories, their models and files, and the checker of linearizability
     clients/        clients, their ledgers and their workload
     scenario/       the language: model, parser, actions, conditions, random faults

@@ -19,8 +19,8 @@ from pyredis.config.kinds import Text, decode, encode
 from pyredis.config.table import BY_NAME
 from pyredis.lab.scenario.actions.operator import Command
 from pyredis.lab.scenario.conditions import CommandReply
-from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS
 from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.vocabulary import ADDRESS_COMMANDS
 from pyredis.protocol.quoting import split_args
 
 _DIRECTIVES: Final = """

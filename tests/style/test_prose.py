@@ -59,7 +59,6 @@ GRAMMARS = {
     "pyredis/course/experiments.py:_EVENT_CONDITION",  # lessons
     "pyredis/course/exercises/exports.py:_is_untouched",  # answer files
     "pyredis/course/exercises/typed.py:_STUDENT_LINE",  # answer files
-    "pyredis/course/exercises/typed.py:_TIME",  # answer files
     "pyredis/course/exercises/rules.py:Rule",  # Python
     "pyredis/lab/cluster/safeguards.py:omit_epochs",  # nodes.conf
     "pyredis/lab/cluster/safeguards.py:omit_last_vote",  # nodes.conf

@@ -170,19 +170,18 @@ def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
         )
     scenario = parse_scenario(whole)
     end_us = scenario.end_us
-    names = [*scenario.servers, *(load.name for load in scenario.loads)]
+    form = f"expected 'at TIME ACTION' with one of {', '.join(exercise.actions)}"
     for given in lines:
-        line = typed.step(given, names)
-        words = line.split()
-        if len(words) < 3 or words[0] != "at" or words[2] not in exercise.actions:
-            actions = ", ".join(exercise.actions)
-            raise given.unclear(f"expected 'at TIME ACTION' with one of {actions}")
-        whole += f"\n{line}"
+        if not given.text.lower().startswith("at "):
+            raise given.unclear(form)
+        whole += f"\n{given.text}"
         try:
             scenario = replace(parse_scenario(whole), source=exercise.name, end_us=end_us)
         except ScenarioError as error:
             raise given.unclear(error.problem) from None
         step = max(scenario.steps, key=lambda each: each.line)
+        if step.action.spec.verb not in exercise.actions:
+            raise given.unclear(form)
         if not exercise.after * US_PER_S <= step.time_us <= end_us:
             period = f"{exercise.after}s to {show_time(end_us)}"
             raise SubmissionError(f"{given.place}: expected a time from {period}")

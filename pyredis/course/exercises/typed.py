@@ -1,31 +1,18 @@
-"""Text answers as people type them: with capitals, units, decimal commas, tabs and comments.
+"""Text answers as people type them: with capitals, tabs and comments, and the student's name.
 
-What has no clear meaning raises UnclearError, whose message says what to write.
+``lab/quantities.py`` reads their numbers. What has no clear meaning raises
+UnclearError, whose message says what to write.
 """
 
 import re
 import unicodedata
 from collections.abc import Collection, Iterator
-from decimal import Decimal
 from typing import Final, NamedTuple
 
 from pyredis.course.exercises.model import VALUE, Question, drawing_name
 from pyredis.course.exercises.submission import SubmissionError
-from pyredis.lab.scenario.tokenizer import UNITS_US
+from pyredis.lab.quantities import AmbiguousError, read_answer, read_quantity, show_number
 
-_TIME_WORDS: Final = {
-    "us": "us μs microsecond microseconds",
-    "ms": "ms msec millisecond milliseconds",
-    "s": "s sec secs second seconds",
-    "m": "m min mins minute minutes",
-    "h": "h hour hours",
-}
-_TIME_UNITS: Final = {word: unit for unit, words in _TIME_WORDS.items() for word in words.split()}
-_NUMBER: Final = r"[0-9]{0,9}[.,][0-9]{1,20}|[0-9]{1,9}"
-_QUANTITY: Final = re.compile(rf"({_NUMBER}) ?([^\W\d]*|%)")
-_TIME: Final = re.compile(rf"(?<!\S)({_NUMBER}) ?({'|'.join(_TIME_UNITS)})(?!\S)")
-_IN_SECONDS: Final = ("min-replicas-max-lag", "repl-backlog-ttl", "repl-timeout", "timeout")
-"""Directives whose value is a time, but has no unit."""
 _STUDENT_LINE: Final = re.compile(r"\s*student(?:\s*[=:]|\s|$)(.*)", re.IGNORECASE)
 _NAME_WORDS_MAX: Final = 50
 _TWO_LETTERS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue", "ø": "oe", "å": "aa"})
@@ -87,54 +74,24 @@ def answer_to(question: Question, given: Line) -> str:
         if choice is None:
             raise given.unclear(f"expected one of {', '.join(question.choices)}.")
         return choice
-    if found := _QUANTITY.fullmatch(given.text.lower()):
-        number, unit = _number(found[1], given), found[2]
-        if unit in _TIME_UNITS and question.unit in UNITS_US:
-            return _plain(number * UNITS_US[_TIME_UNITS[unit]] / UNITS_US[question.unit])
-        nouns = re.findall(r"\w+", question.text.lower())  # as in "80 writes"
-        if unit in ("", question.unit.lower(), *nouns) or f"{unit}s" in nouns:
-            return _plain(number)
+    try:
+        number = read_answer(given.text, question.unit, question.text)
+    except AmbiguousError as error:
+        raise given.unclear(str(error)) from None
+    if number is not None:
+        return show_number(number)
     example = f"{question.name} 2.5{question.unit}" if question.unit else f"{question.name} 12"
     raise given.unclear(f"expected a number after {question.name}, as in '{example}'.")
 
 
 def setting(name: str, given: Line) -> str:
-    """Return the value of a setting as a scenario spells it. Raises UnclearError."""
-    value = given.text
-    if found := _QUANTITY.fullmatch(value.lower()):
-        number, unit = _number(found[1], given), found[2]
-        if name in _IN_SECONDS and unit in _TIME_UNITS:
-            return _plain(number * UNITS_US[_TIME_UNITS[unit]] / UNITS_US["s"])
-        # "m" also abbreviates megabytes, and is spelled the same for both.
-        value = _plain(number) + _TIME_UNITS.get(unit, unit)
-    if not VALUE.fullmatch(value):
-        raise given.unclear(f"expected one word or number after {name}; a comment begins with #")
-    return value
-
-
-def step(given: Line, names: Collection[str]) -> str:
-    """Return a step as a scenario spells it. ``names`` keep their capitals. Raises UnclearError."""
-
-    def word(found: re.Match[str]) -> str:
-        return found[0] if found[0] in names else found[0].lower()
-
-    def time(found: re.Match[str]) -> str:
-        return _plain(_number(found[1], given)) + _TIME_UNITS[found[2]]
-
-    action, colon, command = given.text.partition(":")
-    return _TIME.sub(time, re.sub(r"[\w-]+", word, action)) + colon + command
-
-
-def _number(text: str, given: Line) -> Decimal:
-    number = Decimal(text.replace(",", "."))
-    if re.fullmatch(r"[1-9]\d{0,2},\d{3}", text):
-        readings = f"{text.replace(',', '')} or {_plain(number)}"
-        raise given.unclear(f"{text} has two meanings; write {readings}.")
-    return number
-
-
-def _plain(number: Decimal) -> str:
-    return f"{number.normalize():f}"
+    """Return the value of a setting, for a scenario to read. Raises UnclearError."""
+    try:
+        if read_quantity(given.text) or VALUE.fullmatch(given.text):
+            return given.text
+    except AmbiguousError as error:
+        raise given.unclear(str(error)) from None
+    raise given.unclear(f"expected one word or number after {name}; a comment begins with #")
 
 
 # The student's name

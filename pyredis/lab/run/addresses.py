@@ -7,7 +7,8 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from pyredis.lab.nodes.server import PORT
-from pyredis.lab.scenario.configuration import ADDRESS_COMMANDS, resolve
+from pyredis.lab.scenario.configuration import resolve
+from pyredis.lab.scenario.vocabulary import ADDRESS_COMMANDS
 from pyredis.lab.world.dns import expand_addresses
 from pyredis.protocol.client.replies import show
 

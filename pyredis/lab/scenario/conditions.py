@@ -423,10 +423,12 @@ _CLUSTER_KEYWORDS: Final[dict[str, type[Condition]]] = {
 
 def parse_condition(scope: Scope, words: Words) -> Condition:
     """Parse one condition. Raises ScenarioError."""
-    first = words.next("a condition")
+    first = scope.spelled(words.next("a condition"))
     keywords = _CLUSTER_KEYWORDS if scope.is_cluster else _KEYWORDS
+    if first.lower() in keywords and first not in scope.servers():
+        first = first.lower()
     # A server may have the name of a keyword, such as "locks". The next word tells them apart.
-    is_info_field = words.peek() == "INFO" and first in scope.servers()
+    is_info_field = words.is_at("INFO") and first in scope.servers()
     if first in keywords and not is_info_field:
         return keywords[first].parse(first, scope, words)
     if first.endswith(":"):

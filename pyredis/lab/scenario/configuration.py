@@ -16,8 +16,6 @@ SENTINEL_DEFAULTS: Final = (
     "sentinel resolve-hostnames yes",
     "sentinel announce-hostnames yes",
 )
-ADDRESS_COMMANDS: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
-"""In these commands the name of a node stands for its address."""
 
 
 def resolve(text: str, scenario: Scenario) -> str:

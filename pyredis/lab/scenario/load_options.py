@@ -14,7 +14,7 @@ from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.clients.recording import FUNCTIONS, Calls
 from pyredis.lab.clients.workload import CLUSTER_MIX, CORE_MIX, DEFAULT_MIX, FAMILIES, MODULE_MIX
 from pyredis.lab.scenario.scope import Scope
-from pyredis.lab.scenario.tokenizer import Words, parse_number, unquote
+from pyredis.lab.scenario.tokenizer import Words, unquote
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 _RATE_MAX: Final = 10_000
@@ -24,7 +24,7 @@ def parse_load_options(scope: Scope, words: Words, load: Load) -> Load:
     """Parse the rest of a statement, and check that its options go together."""
     given: list[str] = []
     while words.left:
-        option = words.next("an option")
+        option = words.keyword("an option")
         if option in given:
             scope.fail(f"'{option}' at most once", option)
         given.append(option)
@@ -51,15 +51,16 @@ def parse_load_option(option: str, scope: Scope, words: Words, load: Load) -> Lo
 
 
 def _rate(scope: Scope, words: Words, load: Load) -> Load:
-    rate = words.next("operations per second, such as 20")
-    if not 0 < parse_number(rate) <= _RATE_MAX:
-        scope.fail(f"operations per second, up to {_RATE_MAX}", rate)
+    expected = f"operations per second, up to {_RATE_MAX}"
+    rate = words.number(expected)
+    if not 0 < rate <= _RATE_MAX:
+        scope.fail(expected, words.last)
     return load._replace(interval_us=round(US_PER_S / float(rate)))
 
 
 def _mix(scope: Scope, words: Words, load: Load) -> Load:
     families: tuple[str, ...]
-    match words.next("command families"):
+    match words.keyword("command families"):
         case "none":
             families = ()
         case "all":
@@ -115,7 +116,7 @@ def _cache(scope: Scope, words: Words, load: Load) -> Load:
 def _calls(key: str, scope: Scope, words: Words, load: Load) -> Load:
     """Parse the operations that a client calls on the register or the counter."""
     expected = "some of " + ",".join(FUNCTIONS[key])
-    functions = tuple(words.next(expected).split(","))
+    functions = tuple(words.keyword(expected).split(","))
     if not set(functions) <= set(FUNCTIONS[key]):
         scope.fail(expected, ",".join(functions))
     return load._replace(calls=Calls(key, functions))

@@ -3,8 +3,7 @@
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, assert_never
 
-from pyredis.lab.scenario.tokenizer import Words, parse_number, show_time
-from pyredis.protocol.quoting import parse_memory
+from pyredis.lab.scenario.tokenizer import Words, show_time
 
 if TYPE_CHECKING:
     from pyredis.lab.scenario.scope import Scope
@@ -89,16 +88,16 @@ def configure_network(settings: NetworkSettings, setting: NetworkSetting) -> Non
 def parse_network_setting(scope: Scope, words: Words) -> NetworkSetting:
     """Parse the words after ``network``. Raises ScenarioError."""
     expected = "delay, loss, rate, buffer or timeout"
-    match words.next(expected):
+    match words.keyword(expected):
         case "delay":
             min_us, max_us = words.range()
             return Latency(min_us, max_us)
         case "loss":
             return PacketLoss(_parse_loss_ppm(scope, words))
         case "rate":
-            return Bandwidth(parse_size(scope, words, least=0))
+            return Bandwidth(words.size(least=0))
         case "buffer":
-            return Window(parse_size(scope, words, least=1))
+            return Window(words.size(least=1))
         case "timeout":
             return TcpTimeout(words.positive_time())
         case unknown:
@@ -106,21 +105,8 @@ def parse_network_setting(scope: Scope, words: Words) -> NetworkSetting:
 
 
 def _parse_loss_ppm(scope: Scope, words: Words) -> int:
-    text = words.next("a percentage such as 2% or 0.1%")
-    percent = parse_number(text.removesuffix("%"))
-    if not text.endswith("%") or not 0 <= percent <= _LOSS_MAX_PERCENT:
-        scope.fail(f"a percentage up to {_LOSS_MAX_PERCENT}%, such as 2% or 0.1%", text)
+    expected = f"a percentage up to {_LOSS_MAX_PERCENT}%, such as 2% or 0.1%"
+    percent = words.number(expected, unit="%")
+    if percent > _LOSS_MAX_PERCENT:
+        scope.fail(expected, words.last)
     return round(percent * _PPM_PER_PERCENT)
-
-
-def parse_size(scope: Scope, words: Words, least: int) -> int:
-    """Parse a number of bytes, which must not be below ``least``. Raises ScenarioError."""
-    expected = "a size such as 64kb or 10mb"
-    text = words.next(expected)
-    try:
-        size = parse_memory(text)
-    except ValueError:
-        scope.fail(expected, text)
-    if size < least:
-        scope.fail(expected, text)
-    return size

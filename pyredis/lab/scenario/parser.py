@@ -12,6 +12,7 @@ from typing import Final
 
 from pyredis.cluster.migration.task import State
 from pyredis.lab.clients.load import NEVER_US, Load
+from pyredis.lab.quantities import fold
 from pyredis.lab.scenario.actions import parse_actions
 from pyredis.lab.scenario.actions.operator import Command, PauseActor, ResumeActor
 from pyredis.lab.scenario.conditions import LabelledReply, parse_condition
@@ -106,10 +107,10 @@ class _Parser(Scope):
                 self.fail("closed quotes, with spaces around each quoted string")
             if found:
                 words = Words(found, self.fail)
-                name = words.next("a statement")
+                name = words.keyword("a statement")
                 if name not in statements:
                     raise ScenarioError(
-                        unknown(name, "a statement", statements), self.source, number
+                        unknown(words.last, "a statement", statements), self.source, number
                     )
                 statements[name](words)
                 words.end()
@@ -197,7 +198,7 @@ class _Parser(Scope):
         self.title = " ".join(words.rest())
 
     def _view(self, words: Words) -> None:
-        for part in (words.next("a part of the picture"), *words.rest()):
+        for part in map(fold, (words.next("a part of the picture"), *words.rest())):
             if part not in VIEW_PARTS:
                 self.fail("one of " + ", ".join(VIEW_PARTS), part)
             self.view.append(part)
@@ -284,7 +285,7 @@ class _Parser(Scope):
         """Parse ``load NAME to TARGET [OPTION ...]``, which declares a client."""
         name = self.new_name(words.next("a client name"))
         words.require("to")
-        target = words.next("a node or 'primary'")
+        target = self.spelled(words.next("a node or 'primary'"))
         if self.is_cluster:
             self._loads_of_cluster(name, target, words)
             return
@@ -319,7 +320,7 @@ class _Parser(Scope):
     def _at(self, words: Words) -> None:
         """Parse ``at TIME ACTION``."""
         time_us = words.time()
-        if words.peek() == "expect":
+        if words.is_at("expect"):
             self.fail("'expect at TIME CONDITION' for an expectation", "expect")
         self.steps += (Step(time_us, each, self.line) for each in parse_actions(self, words))
 
@@ -340,12 +341,12 @@ class _Parser(Scope):
             self.fail("a cluster for 'when'")
         node = self.node(words.next("a node"))
         words.require("enters")
-        state = words.next("a state of an atomic move")
+        state = words.keyword("a state of an atomic move")
         states = [each.value for each in State]
         if state not in states:
             self.fail("one of " + ", ".join(states), state)
         start_us = words.time() if words.accept("from") else 0
-        end_us = words.until(start_us) if words.peek() == "until" else NEVER_US
+        end_us = words.until(start_us) if words.is_at("until") else NEVER_US
         delay_us = words.time() if words.accept("after") else 0
         for action in parse_actions(self, words):
             trigger = Trigger(node, state, action, start_us, end_us, delay_us, self.line)
@@ -365,7 +366,7 @@ class _Parser(Scope):
         duration_us = _DEFAULT_FAULT_DURATION_US
         nodes = tuple(self.servers())
         while not words.accept(":"):
-            word = words.next("'for', 'on' or ':'")
+            word = words.keyword("'for', 'on' or ':'")
             if word == "for":
                 duration_us = words.range()
             elif word == "on":
@@ -384,7 +385,7 @@ class _Parser(Scope):
 
     def _fault_kinds(self, words: Words, nodes: tuple[str, ...]) -> tuple[str, ...]:
         """Parse a list of kinds of random faults, each of which must be possible on ``nodes``."""
-        kinds = tuple(" ".join(words.rest()).replace(",", " ").split())
+        kinds = tuple(fold(" ".join(words.rest())).replace(",", " ").split())
         for each in kinds:
             if each not in FAULT_KINDS:
                 self.fail("some of " + ", ".join(FAULT_KINDS), each)

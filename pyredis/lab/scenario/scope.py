@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Final, NoReturn
 
 from pyredis.lab.clients.load import Load
+from pyredis.lab.quantities import fold
 from pyredis.protocol.nodes import SLOTS
 
 _NAME: Final = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
@@ -88,20 +89,33 @@ class Scope:
             self.fail(f"at most {_NAMES_MAX} nodes, Sentinels, clients and hosts in all", name)
         return name
 
+    def spelled(self, word: str) -> str:
+        """Return the name or keyword that differs from a word only in capitals, or the word."""
+        if word in self.hosts():
+            return word
+        known = dict.fromkeys((*self.hosts(), *self.colocated, *self.groups(), *self.actors))
+        similar = [each for each in known if fold(each) == fold(word)]
+        if not similar and fold(word) in _KEYWORDS:
+            return fold(word)
+        return similar[0] if len(similar) == 1 else word
+
     def node(self, name: str) -> str:
         """Return ``name`` if it is a declared data node."""
+        name = self.spelled(name)
         if name not in self.known_nodes():
             self.fail("one of " + ", ".join(self.nodes), name)
         return name
 
     def server(self, name: str) -> str:
         """Return ``name`` if it is a declared data node or Sentinel."""
+        name = self.spelled(name)
         if name not in self.servers():
             self.fail("one of " + ", ".join(self.servers()), name)
         return name
 
     def host(self, name: str) -> str:
         """Return ``name`` if it is a declared data node, Sentinel or client."""
+        name = self.spelled(name)
         if name not in (*self.known_nodes(), *self.hosts()):
             self.fail("one of " + ", ".join(self.hosts()), name)
         return name
@@ -121,6 +135,7 @@ class Scope:
 
     def group_name(self, name: str) -> str:
         """Return ``name`` if the Sentinels monitor a group of that name."""
+        name = self.spelled(name)
         if name not in self.groups():
             self.fail("one of " + (", ".join(self.groups()) or "'monitor NAME ...'"), name)
         return name
@@ -131,7 +146,7 @@ class Scope:
         The name of a ``host`` statement stands for its members.
         """
         inside = text[1:-1] if text.startswith("{") and text.endswith("}") else text
-        given = inside.replace(",", " ").split()
+        given = map(self.spelled, inside.replace(",", " ").split())
         names = [name for each in given for name in self.colocated.get(each, (each,))]
         if not names:
             self.fail("at least one name", text)

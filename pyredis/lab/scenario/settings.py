@@ -9,12 +9,22 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
+from pyredis.config.kinds import Integer, Memory
 from pyredis.config.redis_values import REDIS_VALUES
 from pyredis.config.table import BY_NAME
+from pyredis.lab.quantities import (
+    SIZE_UNITS,
+    TIME_UNITS,
+    AmbiguousError,
+    in_unit,
+    read_quantity,
+    show_number,
+)
 from pyredis.lab.scenario.load_options import parse_load_option
 from pyredis.lab.scenario.scope import NodeDirective, Scope, monitored
 from pyredis.lab.scenario.tokenizer import Words
 from pyredis.lab.world.world import US_PER_MS
+from pyredis.protocol.quoting import parse_memory
 
 _LAB_DIRECTIVES: Final = frozenset(
     "port bind dir unixsocket tls-port tls-replication tls-cluster cluster-enabled include "
@@ -32,12 +42,18 @@ GROUP_OPTIONS: Final = ("quorum", *GROUP_DIRECTIVES)
 _DURATION_OPTIONS: Final = ("down-after", "failover-timeout")
 _CLIENT_SETTINGS: Final = {"rate": "rate", "client-timeout": "timeout", "client-retry": "retry"}
 """The settings that stand for options of ``load``. A plain ``timeout`` is Redis' directive."""
+_IN_SECONDS: Final = """min-replicas-max-lag repl-backlog-ttl repl-diskless-sync-delay
+    repl-ping-replica-period repl-timeout shutdown-timeout tcp-keepalive timeout""".split()
+_IN_MILLISECONDS: Final = """busy-reply-threshold cluster-manual-failover-timeout
+    cluster-node-timeout raft-election-timeout""".split()
+_TIME_DIRECTIVES: Final = dict.fromkeys(_IN_SECONDS, "s") | dict.fromkeys(_IN_MILLISECONDS, "ms")
+"""The directives whose value is a time, with the unit that a configuration file leaves out."""
 
 
 def parse_config(scope: Scope, words: Words) -> None:
     """Parse ``config HOSTS: DIRECTIVE``. Placeholders such as ``{n1}`` are kept as they are."""
     words.split_colon()
-    name = words.next("a node, {nodes} or *")
+    name = scope.spelled(words.next("a node, {nodes} or *"))
     aliases = {"*": scope.known_nodes(), "sentinels": scope.sentinels}
     nodes = tuple(aliases.get(name) or scope.name_set(name, scope.server))
     words.require(":")
@@ -54,7 +70,34 @@ def _add_directive(scope: Scope, nodes: Iterable[str], text: str) -> None:
     for inside in re.findall(r"\{([^{}]*)\}", text):
         if re.sub(r"\.(host|port|ip|ip6|ip6-long)$", "", inside) not in servers:
             scope.fail("one of " + ", ".join(f"{{{each}}}" for each in servers), inside)
+    name, _, value = text.partition(" ")
+    try:
+        text = f"{name.lower()} {_as_in_file(name.lower(), value)}".rstrip()
+    except AmbiguousError as error:
+        scope.fail(f"{error.readings}, since the comma has two meanings", value)
     scope.config += (NodeDirective(each, text, scope.line) for each in nodes)
+
+
+def _as_in_file(name: str, value: str) -> str:
+    """Return a directive's value as a configuration file must spell it. Raises AmbiguousError.
+
+    Only a number is changed, such as ``64 kB`` for a size or ``2 s`` for a time.
+    """
+    row = BY_NAME.get(name)
+    if row is None or not isinstance(row.kind, Integer) or value.isdecimal():
+        return value
+    given = read_quantity(value)
+    if given is None:
+        return value
+    if row.name in _TIME_DIRECTIVES and given.unit in TIME_UNITS:
+        return show_number(in_unit(given, _TIME_DIRECTIVES[row.name]))
+    if isinstance(row.kind, Memory) and given.unit in SIZE_UNITS:
+        try:
+            parse_memory(value)
+        except ValueError:
+            return str(int(given.number * SIZE_UNITS[given.unit]))
+        return value
+    return show_number(given.number) + given.unit
 
 
 def parse_monitor(scope: Scope, words: Words) -> None:
@@ -67,7 +110,7 @@ def parse_monitor(scope: Scope, words: Words) -> None:
         scope.fail("a 'sentinels' statement before this line")
     options: dict[str, str] = {}
     while words.left:
-        option = words.next("an option")
+        option = words.keyword("an option")
         if option not in GROUP_OPTIONS:
             scope.fail(" or ".join(GROUP_OPTIONS), option)
         if option in options:
@@ -99,7 +142,7 @@ def _milliseconds(words: Words) -> int:
 
 def parse_set(scope: Scope, words: Words) -> None:
     """Parse ``set NAME VALUE``, which overrides a setting of everything declared so far."""
-    name = words.next("the name of a setting")
+    name = words.keyword("the name of a setting")
     if name in GROUP_OPTIONS:
         _set_on_groups(scope, name, _option_value(scope, name, words))
     elif name in _CLIENT_SETTINGS:

@@ -2,7 +2,8 @@
 
 Words are separated by whitespace. ``"..."`` is one word, with Redis' escapes, and so is ``{...}``.
 ``#`` after whitespace begins a comment. A time is a number with a unit: ``5s``, ``200ms``,
-``1.5m``, ``1h``.
+``1.5m``, ``1h``. Keywords may have capitals, and ``quantities.py`` has the other spellings of a
+number.
 
 ``Words`` is a cursor over the words of one statement. On a syntax error it calls ``fail`` with what
 was expected and what was found; ``fail`` raises an exception.
@@ -10,24 +11,26 @@ was expected and what was found; ``fail`` raises an exception.
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from decimal import Decimal
 from typing import Final, NoReturn
 
+from pyredis.lab.quantities import (
+    SIZE_UNITS,
+    TIME_UNITS,
+    AmbiguousError,
+    Quantity,
+    fold,
+    read_quantity,
+)
 from pyredis.lab.scenario.vocabulary import OPERATORS
-from pyredis.lab.world.world import US_PER_MS, US_PER_S
 from pyredis.protocol.quoting import split_args
 
 Fail = Callable[[str, str], NoReturn]
 
-UNITS_US: Final = {
-    "us": 1,
-    "ms": US_PER_MS,
-    "s": US_PER_S,
-    "m": 60 * US_PER_S,
-    "h": 3600 * US_PER_S,
-}
-TIME_MAX_US: Final = 10_000 * UNITS_US["h"]
+TIME_MAX_US: Final = 10_000 * TIME_UNITS["h"]
 NUMBER: Final = re.compile(r"-?\d+(\.\d+)?")
-_TIME: Final = re.compile(r"([+-]?)(\d{1,15})(?:\.(\d{1,9}))?(us|ms|s|m|h)")
+_ARROW: Final = re.compile("(->|→)")
+_UNITS: Final = {*TIME_UNITS, *SIZE_UNITS, "%"}
 _STRING: Final = r'"(?:[^"\\]|\\.)*"'
 _UNQUOTED: Final = r'(?:\{[^{}]*\}|[^\s"])+'  # may have spaces between braces
 _WORD: Final = re.compile(rf"(?:{_STRING}|{_UNQUOTED})(?=\s|$)")
@@ -64,8 +67,8 @@ def quote(word: str) -> str:
 def show_time(time_us: int) -> str:
     """Format a time in the largest unit that gives a whole number."""
     for unit in ("h", "m", "s", "ms"):
-        if time_us and time_us % UNITS_US[unit] == 0:
-            return f"{time_us // UNITS_US[unit]}{unit}"
+        if time_us and time_us % TIME_UNITS[unit] == 0:
+            return f"{time_us // TIME_UNITS[unit]}{unit}"
     return f"{time_us}us" if time_us else "0s"
 
 
@@ -76,11 +79,6 @@ def parse_time(text: str) -> int:
         raise ValueError(f"expected {expected}")
 
     return Words([text], fail).time()
-
-
-def parse_number(text: str) -> float:
-    """Parse a decimal number; return -1 if the text is not one."""
-    return float(text) if len(text) < 20 and NUMBER.fullmatch(text) else -1.0
 
 
 def without_comment(line: str) -> str:
@@ -115,25 +113,44 @@ class Words:
         self._at += 1
         return self._words[self._at - 1]
 
+    def keyword(self, expected: str) -> str:
+        """Like ``next``, but return the word in lower case."""
+        return fold(self.next(expected))
+
+    def is_at(self, word: str) -> bool:
+        """Return whether the next word is the keyword ``word``."""
+        return fold(self.peek()) == word.lower()
+
     def accept(self, word: str) -> bool:
-        """Consume the next word if it equals ``word``, and return whether it did."""
-        if self.peek() != word:
+        """Consume the next word if it is the keyword ``word``, and return whether it did."""
+        if not self.is_at(word):
             return False
         self._at += 1
         return True
 
     def require(self, word: str) -> None:
-        """Consume the next word, and fail unless it equals ``word``."""
+        """Consume the next word, and fail unless it is the keyword ``word``."""
         found = self.next(f"'{word}'")
-        if found != word:
+        if fold(found) != word.lower():
             self._fail(f"'{word}'", found)
 
     def split_colon(self) -> None:
-        """Turn the first colon that ends a word into a word of its own."""
+        """Turn the first colon into a word of its own. One at the end of its word goes first."""
         for at, word in enumerate(self._words[self._at :], self._at):
-            if word.endswith(":") and not word.startswith('"'):
-                self._words[at : at + 1] = [word[:-1], ":"] if word != ":" else [":"]
+            if ":" in word and not word.startswith('"'):
+                parts = word.rpartition(":") if word.endswith(":") else word.partition(":")
+                self._words[at : at + 1] = filter(None, parts)
                 return
+
+    def has_colon_next(self) -> bool:
+        """Return whether a colon is in the next word, or directly follows it."""
+        word, following, *_ = (*self._words[self._at : self._at + 2], "", "")
+        return ":" in word or following.startswith(":")
+
+    def split_arrows(self) -> None:
+        """Turn each arrow among the unread words into the word ``->``."""
+        parts = (part for word in self._words[self._at :] for part in _ARROW.split(word))
+        self._words[self._at :] = [_ARROW.sub("->", part) for part in parts if part]
 
     def rest(self) -> list[str]:
         """Consume and return all remaining words."""
@@ -146,22 +163,63 @@ class Words:
         if self.left:
             self._fail("the end of the line", self.peek())
 
-    # Times
+    # Numbers and times
+
+    def number(self, expected: str, unit: str = "") -> Decimal:
+        """Parse a number that is not negative, and has exactly this unit."""
+        text = self._with_unit(expected)
+        found = self._quantity(text)
+        if found is None or found.unit != unit:
+            self._fail(expected, text)
+        return found.number
+
+    def size(self, least: int) -> int:
+        """Parse a number of bytes, which must not be below ``least``."""
+        expected = "a size such as 64kb or 10mb"
+        text = self._with_unit(expected)
+        found = self._quantity(text)
+        if found is None or (found.unit or "b") not in SIZE_UNITS:
+            self._fail(expected, text)
+        size = int(found.number * SIZE_UNITS[found.unit or "b"])
+        if size < least:
+            self._fail(expected, text)
+        return size
+
+    @property
+    def last(self) -> str:
+        """The word that has been consumed last."""
+        return self._words[self._at - 1]
+
+    def _with_unit(self, expected: str) -> str:
+        """Consume a word. If a unit follows a space, it becomes a part of that word."""
+        word = self.next(expected)
+        unit = fold(self.peek()).partition("..")[0]
+        if word[-1:].isdecimal() and unit in _UNITS:
+            self._words[self._at - 1] += " " + self._words.pop(self._at)
+            self._at -= 1
+            return self._with_unit(expected)  # A range has a second unit.
+        return word
+
+    def _quantity(self, text: str) -> Quantity | None:
+        try:
+            return read_quantity(text)
+        except AmbiguousError as error:
+            self._fail(f"{error.readings}, since the comma has two meanings", text)
 
     def time(self) -> int:
         """Parse the next word as a time or duration, in microseconds."""
-        return self._time(self.next("a time such as 5s or 200ms"))
+        return self._time(self._with_unit("a time such as 5s or 200ms"))
 
     def positive_time(self) -> int:
         """Parse the next word as a duration greater than zero, in microseconds."""
         time_us = self.time()
         if not time_us:
-            self._fail("a time greater than 0", self._words[self._at - 1])
+            self._fail("a time greater than 0", self.last)
         return time_us
 
     def change(self) -> int:
         """Parse the next word as a signed duration such as ``-5s``, in microseconds."""
-        word = self.next("an offset such as +1h or -5s")
+        word = self._with_unit("an offset such as +1h or -5s")
         if word[:1] in ("+", "-"):
             return self._time(word[1:]) * (-1 if word[0] == "-" else 1)
         return self._time(word)
@@ -171,12 +229,12 @@ class Words:
         self.require("until")
         end_us = self.time()
         if end_us < start_us:
-            self._fail("an end that is not before the start", self._words[self._at - 1])
+            self._fail("an end that is not before the start", self.last)
         return end_us
 
     def range(self) -> tuple[int, int]:
         """Parse the next word as a range such as ``1s..3s``; return its bounds in microseconds."""
-        word = self.next("a time range such as 1s..3s")
+        word = self._with_unit("a time range such as 1s..3s")
         low, dots, high = word.partition("..")
         if not dots:
             self._fail("a time range such as 1s..3s", word)
@@ -187,13 +245,11 @@ class Words:
         return low_us, high_us
 
     def _time(self, word: str) -> int:
-        match = _TIME.fullmatch(word)
-        if match is None:
+        has_sign = word.startswith(("+", "-"))
+        found = self._quantity(word[1:] if has_sign else word)
+        if found is None or found.unit not in TIME_UNITS:
             self._fail("a time such as 5s, 200ms or 1.5m", word)
-        sign, whole, part, unit = match.groups()
-        time_us = int(whole) * UNITS_US[unit]
-        if part:
-            time_us += int(part) * UNITS_US[unit] // 10 ** len(part)
-        if sign or time_us > TIME_MAX_US:
-            self._fail(f"a time from 0s to {TIME_MAX_US // UNITS_US['h']}h", word)
+        time_us = int(found.number * TIME_UNITS[found.unit])
+        if has_sign or time_us > TIME_MAX_US:
+            self._fail(f"a time from 0s to {show_time(TIME_MAX_US)}", word)
         return time_us

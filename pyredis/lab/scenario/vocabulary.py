@@ -5,6 +5,8 @@ from typing import Final, Literal, get_args
 from pyredis.lab.measures import ClientCounter, CounterName, DurationName
 
 Deployment = Literal["replication", "sentinels", "cluster", "raft"]
+ADDRESS_COMMANDS: Final = ("REPLICAOF", "SLAVEOF", "FAILOVER")
+"""In these commands the name of a node stands for its address."""
 Operator = Literal["==", "!=", "<", "<=", ">", ">=", "contains", "lacks", "in"]
 OPERATORS: Final[tuple[Operator, ...]] = get_args(Operator)
 CLIENT_COUNTERS: Final[tuple[ClientCounter, ...]] = get_args(ClientCounter)

@@ -46,11 +46,12 @@ def parse_actions(scope: Scope, words: Words) -> list[Action]:
 
     Raises ScenarioError.
     """
-    if words.peek() == "primary" or words.peek().endswith(":"):
+    if words.is_at("primary") or words.has_colon_next():
         return [Command.parse(scope, words)]
-    verb = words.next("an action")
+    verb = words.keyword("an action")
+    words.split_arrows()
     action_type = _type_of(scope, verb)
-    target = words.peek()
+    target = scope.spelled(words.peek())
     is_set = target.startswith("{") or target in scope.colocated
     if is_set and issubclass(action_type, ServerAction | Cut):
         return _parse_for_each_member(action_type, scope, words)

@@ -18,7 +18,7 @@ from pyredis.lab.scenario.actions.targets import (
     parse_target,
     show_set,
 )
-from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting, parse_size
+from pyredis.lab.scenario.network_settings import NetworkSetting, parse_network_setting
 from pyredis.lab.scenario.tokenizer import Words, show_time
 
 if TYPE_CHECKING:
@@ -135,7 +135,7 @@ class Throttle(RouteAction):
     @classmethod
     def parse(cls, scope: Scope, words: Words) -> Self:
         sources, targets = _parse_sides(scope, words)
-        return cls(sources, targets, parse_size(scope, words, least=1))
+        return cls(sources, targets, words.size(least=1))
 
     def __str__(self) -> str:
         return f"{super().__str__()} {self.bytes_per_s}"

@@ -16,6 +16,7 @@ from pyredis.lab.scenario.actions.targets import (
     parse_target,
 )
 from pyredis.lab.scenario.tokenizer import Words, quote, unquote
+from pyredis.lab.scenario.vocabulary import ADDRESS_COMMANDS
 
 if TYPE_CHECKING:
     from pyredis.lab.scenario.scope import Scope
@@ -38,13 +39,13 @@ class Command(NodeAction):
     def parse(cls, scope: Scope, words: Words) -> Self:
         """Parse the whole action, since it has no verb. Raises ScenarioError."""
         actor = ""
-        if words.peek() in ("primary", "primary:"):
-            words.split_colon()
+        words.split_colon()
+        if words.is_at("primary"):
             node = parse_target(scope, words, scope.server)
-            words.require(":")
         else:
-            name, _, actor = words.next("a node").removesuffix(":").partition("/")
+            name, _, actor = words.next("a node").partition("/")
             node = scope.server(name)
+        words.require(":")
         if actor:
             scope.actors.add(actor)
         argv = words.rest()
@@ -56,6 +57,10 @@ class Command(NodeAction):
             scope.labels.add(label)
         if not argv:
             scope.fail("a command")
+        if argv[0].upper() in ADDRESS_COMMANDS:
+            argv = [
+                scope.spelled(word) if scope.spelled(word) in scope.nodes else word for word in argv
+            ]
         return cls(node, tuple(unquote(argv)), actor, label)
 
     def __str__(self) -> str:
@@ -126,7 +131,7 @@ class ActorAction(BaseAction):
 
     @classmethod
     def parse(cls, scope: Scope, words: Words) -> Self:
-        return cls(words.next("an actor"))
+        return cls(scope.spelled(words.next("an actor")))
 
     def __str__(self) -> str:
         return f"{self.spec.verb} {self.actor}"

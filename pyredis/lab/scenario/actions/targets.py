@@ -30,7 +30,7 @@ class Primary:
             words.require("of")
             words.require("slot")
             return cls(slot=scope.slot(words.next("a slot")))
-        is_bare = words.peek() != "of"
+        is_bare = not words.is_at("of")
         if is_bare and not scope.sentinels:
             return cls()
         if is_bare and len(scope.groups()) == 1:
@@ -64,14 +64,14 @@ def names_of(targets: Iterable[Target]) -> list[str]:
 
 def parse_target(scope: Scope, words: Words, validate: Callable[[str], str]) -> Target:
     """Parse ``primary ...``, or a name that ``validate`` accepts."""
-    name = words.next("a node")
+    name = scope.spelled(words.next("a node"))
     return Primary.parse(scope, words) if name == "primary" else validate(name)
 
 
 def parse_set(scope: Scope, words: Words) -> tuple[Target, ...]:
     """Parse one target, or a set such as ``{n1,primary}``. The result has the primaries first."""
     text = words.next("{nodes}")
-    if text == "primary":
+    if scope.spelled(text) == "primary":
         return (Primary.parse(scope, words),)
     primaries = tuple(
         Primary.parse(scope, Words(qualifier.split(), scope.fail))
