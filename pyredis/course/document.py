@@ -13,13 +13,14 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypedDict
 
 from pyredis.course.captions import Caption, parse_code, parse_moment, parse_subjects
-from pyredis.course.frames import parse_checks
+from pyredis.course.frames import Check, parse_checks
 from pyredis.lab.scenario.tokenizer import without_comment
 
 _FENCE: Final = re.compile(
     r"^```(scenario|predict|watch|task|compare|reading|view)\b([^\n]*)\n(.*?)^```$", re.M | re.S
 )
 _HEADER: Final = re.compile(r"([\w-]+)(?: from ([\w-]+))?(?: without ([\w,-]+))?")
+_REASON: Final = re.compile(r' \| (?=[^"]*$)')  # A bar within quotes belongs to the goal.
 _EXPECTATIONS: Final = ("expect", "eventually", "always")
 
 
@@ -91,6 +92,13 @@ class Watch(TypedDict):
     captions: list[Caption]
 
 
+class FinalCheck(TypedDict):
+    """A goal about the last picture of an attempt."""
+
+    checks: list[Check]
+    reason: str  # what the student is told if one fails
+
+
 class Task(TypedDict):
     """A goal that the student reaches by adding lines to the experiment ``base``."""
 
@@ -101,6 +109,10 @@ class Task(TypedDict):
     allowed: list[str]  # patterns for the beginning of the student's lines
     hint: str
     solution: list[str]
+    reasons: list[str]  # for each goal, what the student is told if it is missed; or ""
+    checks: list[FinalCheck]
+    right: list[str]  # templates of the answers that the question allows: see ``sweep.py``
+    wrong: list[str]
 
 
 class Row(TypedDict):
@@ -361,7 +373,8 @@ class _Parser:
         return caption
 
     def _task(self, header: str, lines: list[str]) -> Task:
-        fields = self._fields(lines, ("allow", "goal", "hint", "solution"))
+        keys = ("allow", "goal", "check", "hint", "solution", "right", "wrong")
+        fields = self._fields(lines, keys)
         for key in ("allow", "goal", "solution"):
             if not fields[key]:
                 self._fail(f"a task needs a line '{key}: ...'")
@@ -370,7 +383,8 @@ class _Parser:
         added = [f"+ {line}" for line in fields["solution"]]
         if " from " not in header:
             self._fail("expected 'task NAME from NAME'")
-        name, base = self._define(header, added + fields["goal"])
+        goals = [_REASON.split(line) for line in fields["goal"]]
+        name, base = self._define(header, added + [goal for goal, *_ in goals])
         return {
             "type": "task",
             "experiment": name,
@@ -379,7 +393,17 @@ class _Parser:
             "allowed": fields["allow"],
             "hint": _joined(fields["hint"]),
             "solution": fields["solution"],
+            "reasons": [" | ".join(reason) for _, *reason in goals],
+            "checks": [self._final_check(*pair) for pair in self._pairs(fields["check"])],
+            "right": fields["right"],
+            "wrong": fields["wrong"],
         }
+
+    def _final_check(self, checks: str, reason: str) -> FinalCheck:
+        try:
+            return {"checks": list(parse_checks(checks)), "reason": reason}
+        except ValueError as error:
+            self._fail(str(error))
 
     def _compare(self, header: str, lines: list[str]) -> Comparison:
         names = header.split()

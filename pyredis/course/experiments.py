@@ -1,4 +1,4 @@
-"""Running the experiments of a document, and judging a student's predictions and repairs.
+"""Running the experiments of a document, and judging a student's predictions.
 
 The answer to each prediction comes from the run. A *condition* is one of the scenario
 language, evaluated at the end of the run, or ``event EVENT`` or ``no event EVENT``. A *measure*
@@ -7,19 +7,18 @@ is the left side of such a condition, such as ``lost-writes`` or ``reply x``, or
 """
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from string import ascii_lowercase
 from textwrap import shorten
 from typing import TYPE_CHECKING, Final, NotRequired, TypedDict
 
 from pyredis.course.captions import Caption, MomentError, Position, advance, check_caption
-from pyredis.course.document import CourseError, Document, Prediction, Task, Watch
+from pyredis.course.document import CourseError, Document, Prediction, Watch
 from pyredis.course.events import find_event, parse_selector
 from pyredis.course.excerpts import Excerpt, Tracer
-from pyredis.course.feedback import describe_failure
-from pyredis.course.library import find_code
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.quantities import read_answer
 from pyredis.lab.run.safeguards import patched
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario import conditions
@@ -78,26 +77,13 @@ class Verdict(TypedDict):
     mistake: int | None  # the index of the choice or the mistake that explains a wrong answer
 
 
-class Attempt(TypedDict):
-    """The verdict on a student's lines for a task."""
-
-    is_solved: bool
-    problem: str  # the goal that was missed, or why the lines were not run; "" if solved
-    story: Story | None  # None if the lines were not run
-
-
-def scenario_text(
-    document: Document, name: str, *, with_expectations: bool = True, added: Sequence[str] = ()
-) -> str:
-    """Return an experiment as a scenario file, with a student's lines ``added``.
-
-    Raises CourseError if there is no such name.
-    """
+def scenario_text(document: Document, name: str, *, with_expectations: bool = True) -> str:
+    """Return an experiment as a scenario file. Raises CourseError if there is no such name."""
     experiment = document["experiments"].get(name)
     if experiment is None:
         names = ", ".join(document["experiments"])
         raise CourseError(f"{document['name']} has no scenario {name!r}; choose from {names}")
-    lines = [f"title {document['title']} ({name})", *experiment["text"].splitlines(), *added]
+    lines = [f"title {document['title']} ({name})", *experiment["text"].splitlines()]
     if with_expectations:
         lines += experiment["expectations"]
     if experiment["view"]:
@@ -119,7 +105,7 @@ def run_experiment(
     ``shows_code``, no scene has an excerpt. Raises CourseError.
     """
     source = scenario_text(document, name)
-    scenario, runner = _prepare(document, name, source)
+    scenario, runner = prepare(document, name, source)
     runs: list[Simulation] = []
     tracers = _tracers(document, name, lambda: runs[0].servers) if shows_code else {}
     with ExitStack() as patches:
@@ -217,7 +203,7 @@ def judge(prediction: Prediction, result: Result, answer: float | None) -> Verdi
 
 def _judge_choice(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
     choices = prediction["choices"]
-    right = _right_choices(prediction, result)
+    right = right_choices(prediction, result)
     wrong = (at for at in range(len(choices)) if at not in right)
     shown = (f"{ascii_lowercase[at]}) {choices[at]['text']}" for at in right)
     verdict: Verdict = {
@@ -232,10 +218,10 @@ def _judge_choice(prediction: Prediction, result: Result, answer: float | None) 
 
 def _judge_number(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
     value = result["values"][prediction["measure"]]
-    number = _NUMBER.fullmatch(value.removesuffix(" s"))
+    number = number_in(value)
     if answer is None or number is None:
         return {"is_right": False, "answer": value, "mistake": None}
-    error = round(abs(answer - float(number[0])), 6)
+    error = round(abs(answer - number), 6)
     if error <= prediction["tolerance"]:
         return {"is_right": True, "answer": value, "mistake": None}
     # A misconception explains an answer that is nearer to its number than to the truth.
@@ -245,102 +231,24 @@ def _judge_number(prediction: Prediction, result: Result, answer: float | None) 
     return {"is_right": False, "answer": value, "mistake": mistake}
 
 
-def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PAGE_SEED) -> Attempt:
-    """Run the base of a task with a student's lines added, and check the task's goal."""
-    lines = [" ".join(line.split()) for line in lines]
-    for line in lines:
-        if not any(_pattern(each.lower()).match(line.lower()) for each in task["allowed"]):
-            allowed = " or ".join(f"'{each.replace('*', '...')}'" for each in task["allowed"])
-            return _refused(f"in this task a line must begin with {allowed}")
-    goal = document["experiments"][task["experiment"]]["expectations"]
-    source = scenario_text(document, task["base"], with_expectations=False, added=lines)
-    source += "\n".join([*goal, ""])
-    try:
-        scenario, runner = _prepare(document, task["experiment"], source)
-    except CourseError as error:
-        return _refused(error.problem)
-    runs: list[Simulation] = []
-    outcome, story = record(scenario, seed, runner, on_start=runs.append)
-    problem = describe_failure(outcome, runs[0].clients.values())
-    return {"is_solved": outcome.succeeded, "problem": problem, "story": story}
+def number_in(value: str) -> float | None:
+    """Return the number in the value of a measure, or None if it has not been measured."""
+    number = value.removesuffix(" s")
+    return float(number) if _NUMBER.fullmatch(number) else None
 
 
-def check_document(document: Document, seed: int = PAGE_SEED) -> Iterator[str]:
-    """Run everything in a document, and yield a sentence for each claim that is not true.
-
-    Captions name the nodes and numbers of one run, so they are checked only with ``PAGE_SEED``.
-    Raises CourseError if a scenario, a condition or a reference to code is invalid.
-    """
-    results = {name: run_experiment(document, name, seed) for name in document["experiments"]}
-    for name, result in results.items():
-        yield from _check_run(document, name, result)
-        if seed == PAGE_SEED:
-            yield from (f"{name}: {misfit}" for misfit in result["misfits"])
-            yield from (f"{name}: {problem}" for problem in _check_excerpts(document, result))
-    for block in document["blocks"]:
-        if block["type"] == "predict":
-            name = block["experiment"]
-            check = _check_choices if block["choices"] else _check_measure
-            yield from (f"{name}: {problem}" for problem in check(block, results[name]))
-        elif block["type"] == "task":
-            yield from _check_task(document, block, seed)
-        elif block["type"] == "reading":
-            for reference in block["code"]:
-                find_code(reference["target"])
-
-
-def _check_run(document: Document, name: str, result: Result) -> Iterator[str]:
-    is_unsafe = bool(document["experiments"][name]["without"])  # Invariants may then fail.
-    for event in result["story"]["events"]:
-        if event["type"] == "violation" and (event["kind"] == "expectation" or not is_unsafe):
-            yield f"{name}: {event['text']}"
-
-
-def _check_excerpts(document: Document, result: Result) -> Iterator[str]:
-    for scene in result["scenes"]:
-        block = document["blocks"][scene["block"]]
-        code = block["captions"][scene["caption"]]["code"] if block["type"] == "watch" else None
-        if code is None:
-            continue
-        if scene["excerpt"] is None:
-            yield f"{code['node']} has not called {code['target']} by {seconds(scene['time'])}"
-            continue
-        for expression in scene["excerpt"]["missing"]:
-            yield f"no line of {code['target']} that has run has a value for '{expression}'"
-
-
-def _check_choices(prediction: Prediction, result: Result) -> Iterator[str]:
-    right = _right_choices(prediction, result)
-    if len(right) != 1:
-        yield f"{len(right)} choices are right for '{prediction['question']['text']}'"
-        return
-    for at, choice in enumerate(prediction["choices"]):
-        if at in right and choice["why"]:
-            yield f"the choice '{choice['text']}' is right, but is explained as a wrong one"
-        elif at not in right and not choice["why"]:
-            yield f"the wrong choice '{choice['text']}' has no explanation"
-
-
-def _check_measure(prediction: Prediction, result: Result) -> Iterator[str]:
+def read_prediction(prediction: Prediction, text: str) -> float:
+    """Read the number that a student has typed. Raises ValueError with what to write."""
     measure = prediction["measure"]
-    value = result["values"][measure]
-    if not _NUMBER.fullmatch(value.removesuffix(" s")):
-        yield f"'{measure}' is not a number: {value}"
-    if not prediction["mistakes"]:
-        yield f"the question about '{measure}' explains no mistake"
-    for mistake in prediction["mistakes"]:
-        if judge(prediction, result, mistake["value"])["is_right"]:
-            yield f"the mistake {mistake['value']:g} counts as right, since '{measure}' is {value}"
+    is_time = measure.startswith("time of ") or measure.partition(" ")[0] in DURATIONS
+    number = read_answer(text, "s" if is_time else "", prediction["question"]["text"])
+    if number is None:
+        example = "a time, such as 1.5 or 1500 ms" if is_time else "a number, such as 12"
+        raise ValueError(f"write {example}.")
+    return float(number)
 
 
-def _check_task(document: Document, task: Task, seed: int) -> Iterator[str]:
-    if attempt(document, task, [], seed)["is_solved"]:
-        yield f"{task['experiment']}: the goal is reached without any change"
-    if problem := attempt(document, task, task["solution"], seed)["problem"]:
-        yield f"{task['experiment']}: the solution is not accepted: {problem}"
-
-
-def _prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runner]:
+def prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runner]:
     """Parse a scenario; return it with a runner for the experiment ``name``. Raises CourseError."""
     place = f"{document['name']}/{name}"
     try:
@@ -366,18 +274,10 @@ def _quote_line(error: ScenarioError, source: str) -> str:
     return f"in '{line}': {error.problem}"
 
 
-def _refused(problem: str) -> Attempt:
-    return {"is_solved": False, "problem": problem, "story": None}
-
-
-def _right_choices(prediction: Prediction, result: Result) -> list[int]:
+def right_choices(prediction: Prediction, result: Result) -> list[int]:
+    """Return the indexes of the choices whose conditions hold."""
     choices = enumerate(prediction["choices"])
     return [at for at, choice in choices if result["holds"].get(choice["condition"])]
-
-
-def _pattern(pattern: str) -> re.Pattern[str]:
-    """Compile a task's pattern for the beginning of a line, in which ``*`` is any text."""
-    return re.compile(".*".join(map(re.escape, pattern.split("*"))))
 
 
 class _Queries:

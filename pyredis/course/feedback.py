@@ -1,9 +1,9 @@
 """What a student is told about an attempt at a task that has not reached the goal."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from pyredis.lab.checks.outcome import Outcome
+from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.scenario import conditions
 from pyredis.lab.scenario.comparison import Comparison, Unmet
@@ -33,16 +33,25 @@ _COUNTED: Final = {
 _EVENTS: Final = {"+elected-leader": "elected leaders", "+promoted-slave": "promoted replicas"}
 
 
-def describe_failure(outcome: Outcome, clients: Iterable[SimClient]) -> str:
-    """Return why a run with these clients has failed; "" if it has not."""
-    if not outcome.violations:
+def describe_failure(
+    outcome: Outcome, clients: Iterable[SimClient], reasons: Sequence[str], unmet: Sequence[str]
+) -> str:
+    """Return why a run with these clients has not solved its task; "" if it has.
+
+    ``reasons`` has the author's words for each missed expectation, or "". ``unmet`` has those for
+    the task's checks that have failed. The lab's own checks come last, since a student may not know
+    their terms.
+    """
+    by_line = {violation.line: violation for violation in outcome.violations}
+    missed = [
+        reason or _describe(goal, by_line[goal.line])
+        for goal, reason in zip(outcome.scenario.expectations, reasons, strict=True)
+        if goal.line in by_line
+    ]
+    problems = [*missed, *unmet, *(violation.text for violation in outcome.violations)]
+    if not problems:
         return ""
-    violation = outcome.violations[0]
-    problem = violation.text
-    for goal in outcome.scenario.expectations:
-        is_plain_expect = goal.within_us is None and goal.until_us is None
-        if goal.line == violation.line and is_plain_expect and violation.unmet is not None:
-            problem = _missed_goal(goal, violation.unmet)
+    problem = problems[0]
     # An error reply, such as that to a mistyped command, is often the reason.
     if outcome.refusals:
         return f"{problem}. A command was {outcome.refusals[0]}"
@@ -55,6 +64,13 @@ def _wait_timeouts(clients: Iterable[SimClient]) -> Iterator[str]:
         waits = client.ledger.waits
         if timeouts := len(waits) - client.ledger.confirmed(waits):
             yield f"WAIT timed out for {timeouts} of {len(waits)} writes of {client.name}"
+
+
+def _describe(goal: Expectation, violation: Violation) -> str:
+    is_plain_expect = goal.within_us is None and goal.until_us is None
+    if is_plain_expect and violation.unmet is not None:
+        return _missed_goal(goal, violation.unmet)
+    return violation.text
 
 
 def _missed_goal(goal: Expectation, unmet: Unmet) -> str:

@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.course.claims import check_document
 from pyredis.course.document import CourseError, Document, parse_document
 from pyredis.course.exercises.library import CATALOG
 from pyredis.course.experiments import (
-    attempt,
-    check_document,
     judge,
     run_experiment,
     scenario_text,
 )
 from pyredis.course.library import find, installed
+from pyredis.course.tasks import attempt
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
@@ -232,20 +232,24 @@ def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem
         (
             "resync",
             "config n1: repl-backlog-size 1mb",
-            "of n1 is 1048576, but should be at most 81920",
+            "the backlog has more than 80 kB",
         ),
-        ("empty-restart", "at 5s start n1", "promoted replicas is 0, but should be 1"),
+        ("empty-restart", "at 5s start n1", "lost writes is 40, but should be 0"),
         ("quorum", "set down-after 9500ms", "but should be less than 9s"),
         (
             "linearizability",
             "load w1 to n1 rate 1 from 3500ms register write wait 1 100ms",
-            "completed operations of w1 is 0, but should be more than 0. WAIT timed out for 4 of 4",
+            "completed operations of w1 is 0, but should be more than 0. WAIT timed out",
         ),
         (
             "wait",
             "load w1 to n1 rate 10 until 5s wait 3 200ms",
             "confirmed writes is 0, but should be at least 10. WAIT timed out",
         ),
+        ("quorum", "Set down-after 5,5 S", ""),
+        ("resync", "config n1: repl-backlog-size 64 kB", ""),
+        ("wait", "load w1 to n1 rate 10 until 5s WAIT 2 200ms", ""),
+        ("commit-rule", "at 3,9s release n1->n3", ""),
         ("gossip", "at 8s a2: CLUSTER FAILOVER FORCE", "slot"),
         ("gossip", "at 8s b2: cluster failover takeover", ""),
     ],

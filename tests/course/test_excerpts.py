@@ -2,8 +2,9 @@
 
 import pytest
 
+from pyredis.course.claims import check_document
 from pyredis.course.document import CourseError, Document, parse_document
-from pyredis.course.experiments import check_document, run_experiment
+from pyredis.course.experiments import run_experiment
 from pyredis.course.library import installed
 from tests.support import ROOT
 

@@ -10,7 +10,7 @@ The exit status is 1 if a claim does not hold. ``compat.scenarios.claims`` check
 import argparse
 import sys
 
-from pyredis.course.experiments import check_document
+from pyredis.course.claims import check_document
 from pyredis.course.library import installed
 from pyredis.lab.simulator import reduced_gc
 from pyredis.tools.lab.arguments import seed_range

@@ -38,13 +38,14 @@ from pyredis.course.exercises.model import (
     parse_condition,
 )
 from pyredis.course.exercises.submission import SubmissionError
+from pyredis.course.settling import SettlingRun, including
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.actions.targets import Primary
 from pyredis.lab.scenario.expect import check_condition
-from pyredis.lab.scenario.model import Scenario, ScenarioError
+from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.tokenizer import show_time
-from pyredis.lab.simulator import Runner
+from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.world.world import US_PER_S
 
 _PREDICTION_SEED: Final = 1
@@ -131,6 +132,7 @@ def _mark_settings(exercise: Configure, text: str, sheet: Sheet) -> Iterator[Non
 class _Attempt(NamedTuple):
     """One run of an attack."""
 
+    scenario: Scenario  # with the time at which the run has ended
     seed: int
     harm: str = ""  # a sentence if the attack has succeeded
     milestones: int = 0  # for a failed attack, the milestones reached before the first missed one
@@ -139,9 +141,8 @@ class _Attempt(NamedTuple):
 
 def _mark_attack(exercise: Attack, text: str, sheet: Sheet) -> Iterator[None]:
     """Run the student's faults, until they do the harm with one of the seeds."""
-    scenario = _attack_scenario(sheet, exercise, text)
-    attempt = _best_attempt(exercise, scenario)
-    seed = attempt.seed
+    attempt = _best_attempt(exercise, _attack_scenario(sheet, exercise, text))
+    scenario, seed = attempt.scenario, attempt.seed
     if not attempt.harm:
         problem, hint = _explain_miss(exercise, attempt)
         sheet.add(problem, hint)
@@ -185,15 +186,15 @@ def _attack_scenario(sheet: Sheet, exercise: Attack, text: str) -> Scenario:
         if not exercise.after * US_PER_S <= step.time_us <= end_us:
             period = f"{exercise.after}s to {show_time(end_us)}"
             raise SubmissionError(f"{given.place}: expected a time from {period}")
-    _check_budget(sheet, exercise, scenario)
-    return scenario
-
-
-def _check_budget(sheet: Sheet, exercise: Attack, scenario: Scenario) -> None:
-    """Raise SubmissionError if an attack has too many steps, or touches too many servers."""
     given_lines = exercise.scenario.strip().count("\n") + 1
     # The parser has made a step for each node of a set.
     steps = [each for each in scenario.steps if each.line > given_lines]
+    _check_budget(sheet, exercise, scenario, steps)
+    return including(scenario, steps)
+
+
+def _check_budget(sheet: Sheet, exercise: Attack, scenario: Scenario, steps: list[Step]) -> None:
+    """Raise SubmissionError if an attack has too many steps, or touches too many servers."""
     if len(steps) > exercise.faults:
         raise SubmissionError(
             f"{sheet.filename} may have {exercise.faults} steps, but has {len(steps)}: "
@@ -224,17 +225,19 @@ def _try_attack(
     exercise: Attack, scenario: Scenario, seed: int, without: tuple[str, ...]
 ) -> _Attempt:
     """Run an attack once, without these safeguards."""
-    with Runner(disabled=without).simulation(scenario, seed, limited_trace()) as run:
+    with Runner(disabled=without).patches(scenario):
+        run = SettlingRun(scenario, seed, limited_trace(), KINDS[scenario.kind])
         violations = run.run().violations
+        tried = _Attempt(run.outcome.scenario, seed)
         violation = describe(violations[0]) if violations else ""
         if violations and violations[0].kind == exercise.violation:
-            return _Attempt(seed, harm=violation)
+            return tried._replace(harm=violation)
         for reached, milestone in enumerate(exercise.milestone):
             if not _holds(run, exercise.scenario, milestone.condition):
-                return _Attempt(seed, milestones=reached, other_violation=violation)
+                return tried._replace(milestones=reached, other_violation=violation)
         if exercise.goal and _holds(run, exercise.scenario, exercise.goal):
-            return _Attempt(seed, harm=f"The attack reached its goal: {exercise.goal}.")
-        return _Attempt(seed, milestones=len(exercise.milestone), other_violation=violation)
+            return tried._replace(harm=f"The attack reached its goal: {exercise.goal}.")
+        return tried._replace(milestones=len(exercise.milestone), other_violation=violation)
 
 
 def _explain_miss(exercise: Attack, attempt: _Attempt) -> Feedback:

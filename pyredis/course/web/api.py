@@ -5,6 +5,7 @@
                                                     answer_max, in characters
     experiment    kind, number, name, answers       story, scenes, values, verdicts, experiment,
                                                     differences
+    read          kind, number, block, text         answer: a number; or problem: what to write
     attempt       kind, number, block, text         is_solved, problem, story
     draw          name, student                     scenario, template: of a prediction
     grade         name, text                        grade, complete, warnings
@@ -22,9 +23,9 @@ from functools import lru_cache, partial
 from typing import Final
 
 from pyredis.base.system.text import has_suffix
-from pyredis.course import experiments, library
+from pyredis.course import experiments, library, tasks
 from pyredis.course.differences import contradictions
-from pyredis.course.document import CourseError, Document
+from pyredis.course.document import Block, CourseError, Document
 from pyredis.course.exercises.grading import grade_in_steps
 from pyredis.course.exercises.library import find_exercise
 from pyredis.course.exercises.marks import Grade, Loader, load_locally
@@ -47,6 +48,7 @@ def with_course(sandbox: Sandbox, load: Loader = load_locally) -> Sandbox:
     handlers: dict[str, Callable[[Json], Json]] = {
         "course": _catalog,
         "experiment": _experiment,
+        "read": _read,
         "attempt": _attempt,
         "draw": _draw,
         "grade": _Grades(load).advance,
@@ -116,17 +118,31 @@ def _experiment(request: Json) -> Json:
     }
 
 
-def _attempt(request: Json) -> Json:
-    document = _document(request)
+def _block(document: Document, request: Json) -> Block | None:
     blocks = document["blocks"]
     index = field(request, "block", int)
-    task = blocks[index] if 0 <= index < len(blocks) else None
+    return blocks[index] if 0 <= index < len(blocks) else None
+
+
+def _read(request: Json) -> Json:
+    prediction = _block(_document(request), request)
+    if prediction is None or prediction["type"] != "predict":
+        raise RequestError("The request has no valid block.")
+    try:
+        return {"answer": experiments.read_prediction(prediction, _text(request))}
+    except ValueError as error:
+        return {"problem": str(error)}
+
+
+def _attempt(request: Json) -> Json:
+    document = _document(request)
+    task = _block(document, request)
     if task is None or task["type"] != "task":
         raise RequestError("The request has no valid block.")
     lines = [line for line in _text(request).replace(";", "\n").splitlines() if line.strip()]
     if len(lines) > _TASK_LINES_MAX:
         raise RequestError(f"An answer can have at most {_TASK_LINES_MAX} lines.")
-    return dict(experiments.attempt(document, task, lines))
+    return dict(tasks.attempt(document, task, lines))
 
 
 def _exercise(name: str) -> Exercise:

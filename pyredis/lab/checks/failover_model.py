@@ -112,6 +112,10 @@ class FailoverModel:
         """Return whether a running primary would execute this simulated client's writes."""
         return True
 
+    def chosen_primaries(self) -> set[str]:
+        """Return the primaries that others will have to follow, if the deployment chooses any."""
+        return set()
+
     def shard(self, node: SimDataNode) -> str:
         """Return the ID of the server's shard; a primary can be replaced only within its shard."""
         return ""

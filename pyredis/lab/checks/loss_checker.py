@@ -5,7 +5,8 @@ An acknowledged write is in one of three states:
     kept          A primary that serves the client has it.
     lost          A primary that serves the client has replaced the data with the write by data
                   without it, its last primary has deleted it, or no copy is left.
-                  ``causes.py`` gives the verdict.
+                  ``causes.py`` gives the verdict. A write that the Sentinels' chosen primary has
+                  is kept, whatever another primary lacks.
     unavailable   Neither: a replica has it, or a server that is down has it in its files.
 
 The checker decides that at the end of a run. It also looks at the ledger each time a primary
@@ -116,6 +117,7 @@ class LossChecker:
         verdicts: dict[int, Verdict | None] = {}
         unavailable: Counter[str] = Counter()
         split = 0
+        chosen = self._model.chosen_primaries()
         for number in numbers(client.ledger.acknowledged_set & ~on_all_primaries):
             write = WriteId(client.name, number)
             holders = [copy for copy in copies if write.is_in(copy.stored())]
@@ -124,6 +126,12 @@ class LossChecker:
             if any(_root(one) is _root(other) for one in keeping for other in lacking):
                 split += 1
             verdict = self._classify(client, number, lacking, is_kept=bool(keeping))
+            if (
+                verdict
+                and not verdict.is_violation
+                and any(it.node.name in chosen for it in keeping)
+            ):
+                verdict = None  # The primaries that lack it are going to become replicas.
             if verdict is None and not keeping:
                 analysis = LossAnalysis(self.copies, self._model, client, number)
                 verdict = analysis.deleted() if holders else analysis.missing_everywhere()

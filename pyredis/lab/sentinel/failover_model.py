@@ -280,6 +280,14 @@ class SentinelFailoverModel(FailoverModel):
         # SDOWN takes one down-after. The rest allows for the next PING, and for a new link.
         return selection.sdown_us - 2 * selection.down_after_us - US_PER_S
 
+    def chosen_primaries(self) -> set[str]:
+        """Return the primary of each group, by the greatest config epoch of a running Sentinel."""
+        running = (each for each in self._sentinels() if each.state is not ProcessState.DOWN)
+        groups = [group for each in running for group in each.sentinel.groups.values()]
+        latest = {group.name: group for group in sorted(groups, key=lambda it: it.config_epoch)}
+        addresses = (group.primary for group in latest.values())
+        return {self.run.node_at(each.host, str(each.port)) for each in addresses}
+
     def _sentinels(self) -> list[SimSentinelNode]:
         return [cast(SimSentinelNode, self.run.servers[name]) for name in self.run.monitors()]
 

@@ -7,7 +7,8 @@ from pathlib import Path
 
 from pyredis.base.printing import echo
 from pyredis.base.system.text import has_suffix
-from pyredis.course.experiments import PAGE_SEED, check_document, run_experiment
+from pyredis.course.claims import check_document
+from pyredis.course.experiments import PAGE_SEED, run_experiment
 from pyredis.course.library import Kind, find
 from pyredis.course.listing import list_events
 from pyredis.lab.web.page import render_page
