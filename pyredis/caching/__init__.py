@@ -25,7 +25,7 @@ Around it:
     values.py       the serializer
     steps.py        generators that run under both threads and asyncio
     backend.py      commands to Redis, with a deadline and a circuit breaker
-    direct.py       a connection for frequent reads, which need no second thread
+    clock.py        the time, which a test can move
     tier.py         the second tier: an in-process cache in front of Redis
     stats.py        counters, also for Prometheus
 """

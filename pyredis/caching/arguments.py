@@ -4,8 +4,13 @@ Equal arguments, such as 15 and 15.0, have one key, so that an invalidation of e
 But a function can tell them apart, and also two dicts in different order, or one instant in two
 time zones. So an entry records the *variant* of its call, and is a miss for any other. An entry
 without one, such as another program's, suits only arguments that the key describes exactly.
+
+A wrapper that takes ``*args`` and ``**kwargs`` is *opaque*: it may supply or change arguments, so
+the signature behind it need not be that of a call. The key then holds only what is the same in any
+case: the given values in their order, except those that are a default. The variant has the rest.
 """
 
+import annotationlib
 import datetime
 import decimal
 import enum
@@ -14,11 +19,12 @@ import inspect
 import re
 import sys
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
+from pyredis.caching.policy import not_awaitable
 from pyredis.caching.scripts import PLAIN
 from pyredis.caching.values import state_of
 
@@ -30,8 +36,16 @@ _MAX_ARGUMENTS_LENGTH = 200
 _MAX_DIGITS = 4300  # Python refuses to convert a longer integer to text.
 
 
+class Arguments(NamedTuple):
+    """Those of one call. Unless the function is opaque, they include its defaults."""
+
+    args: tuple[Any, ...]
+    kwargs: dict[str, Any]
+    values: list[Any]  # what identifies the call
+
+
 class Keys:
-    """The cache keys of one function. They have the form ``name(arguments)``."""
+    """The arguments and cache keys of one function. A key has the form ``name(arguments)``."""
 
     def __init__(
         self, function: Callable[..., object], name: str | None, key: Callable[..., object] | None
@@ -40,32 +54,108 @@ class Keys:
         if "(" in name:
             raise ValueError("The name of a function must not contain a parenthesis.")
         self.prefix = f"{name}("
-        self._key = key
-        self._signature = inspect.signature(function)
+        layers: list[Any] = [function]
+        while _is_opaque(layers[-1]):
+            layers.append(layers[-1].__wrapped__)
+        self._is_opaque = len(layers) > 1
+        self._signature = _signature(layers[-1])
+        self._defaults = set()
+        for parameter in (
+            each for layer in layers for each in _signature(layer).parameters.values()
+        ):
+            if parameter.default is not parameter.empty:
+                with suppress(TypeError):  # then no call can give it
+                    self._defaults.add(_text(parameter.default, is_exact=False))
+        self._key = key and self.callback("key", key)
         self._class_name = class_name(function)
         first_parameter = next(iter(self._signature.parameters), "")
         self._is_method = bool(self._class_name) and first_parameter in ("self", "cls")
 
-    def of_call(self, /, *args: object, **kwargs: object) -> str:
-        """Return the key for these arguments. Raises TypeError if they cannot be part of one."""
-        return self.identify(*args, **kwargs)[0]
-
-    def identify(self, /, *args: object, **kwargs: object) -> tuple[str, str]:
-        """Return the key and the variant for these arguments. Raises TypeError."""
+    def bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Arguments:
+        """Return the arguments of a call. Raises TypeError if they do not fit the function."""
         if self._is_method and not (args and _belongs_to(args[0], self._class_name)):
             # Another decorator has hidden the binding, so the arguments would be shifted.
             raise TypeError(f"Pass the {self._class_name}, or the class, as the first argument.")
-        bound = self._signature.bind(*args, **kwargs)
-        bound.apply_defaults()
-        parts = list(bound.arguments.values())
-        if self._key is not None:
-            parts = [self._key(*bound.args, **bound.kwargs)]
-        text = ",".join(_text(each, is_exact=False) for each in parts)
-        exact = ",".join(_text(each, is_exact=True) for each in parts)
+        if not self._is_opaque:
+            return _bind(self._signature, args, kwargs)
+        known = [name for name in self._signature.parameters if name in kwargs]
+        names = known + sorted(kwargs.keys() - known)
+        kwargs = {name: kwargs[name] for name in names}
+        return Arguments(args, kwargs, [*args, *kwargs.values()])
+
+    def callback(self, option: str, function: Callable[..., Any]) -> Callable[[Arguments], Any]:
+        """Return a function that passes a call's arguments to that of an option."""
+        not_awaitable(option, function)
+        own = _signature(function)
+        candidates = list(_call_signatures(self._signature, own)) if self._is_opaque else []
+
+        def call(arguments: Arguments) -> Any:
+            for signature in candidates:
+                with suppress(TypeError):
+                    complete = _bind(signature, arguments.args, arguments.kwargs)
+                    own.bind(*complete.args, **complete.kwargs)
+                    arguments = complete
+                    break
+            return not_awaitable(option, function(*arguments.args, **arguments.kwargs))
+
+        return call
+
+    def of_call(self, /, *args: object, **kwargs: object) -> str:
+        """Return the key for these arguments. Raises TypeError if they cannot be part of one."""
+        return self.identify(self.bind(args, kwargs))[0]
+
+    def identify(self, arguments: Arguments) -> tuple[str, str]:
+        """Return the key and the variant of a call. Raises TypeError."""
+        values = [self._key(arguments)] if self._key else arguments.values
+        texts = [_text(each, is_exact=False) for each in values]
+        exact = ",".join(_text(each, is_exact=True) for each in values)
+        if self._is_opaque:
+            exact += f";{len(arguments.args)}{list(arguments.kwargs)}"
+            texts = [each for each in texts if self._key or each not in self._defaults]
+        text = ",".join(texts)
         variant = PLAIN if exact == text else hashlib.sha256(exact.encode()).hexdigest()[:32]
         if len(text) > _MAX_ARGUMENTS_LENGTH:
             text = "#" + hashlib.sha256(text.encode()).hexdigest()
         return f"{self.prefix}{text})", variant
+
+
+def _signature(function: Callable[..., object]) -> inspect.Signature:
+    """Return a function's own signature. Its annotations may name what is not defined yet."""
+    lazily = annotationlib.Format.FORWARDREF
+    try:
+        return inspect.signature(function, follow_wrapped=False, annotation_format=lazily)
+    except ValueError:  # it is written in C
+        return inspect.signature(lambda *args, **kwargs: None)
+
+
+def _is_variadic(signature: inspect.Signature) -> bool:
+    kinds = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
+    return any(each.kind in kinds for each in signature.parameters.values())
+
+
+def _is_opaque(wrapper: Any) -> bool:
+    inner = getattr(wrapper, "__wrapped__", None)
+    declared = getattr(wrapper, "__signature__", None)
+    is_copied = declared is not None and declared is getattr(inner, "__signature__", None)
+    return inner is not None and (is_copied or _is_variadic(_signature(wrapper)))
+
+
+def _call_signatures(
+    inner: inspect.Signature, callback: inspect.Signature
+) -> Iterator[inspect.Signature]:
+    """Yield the signatures that an opaque function may have, as far as a callback shows them."""
+    parameters = list(inner.parameters.values())
+    if not _is_variadic(callback) and callback.parameters.keys() <= inner.parameters.keys():
+        yield inner.replace(parameters=[p for p in parameters if p.name in callback.parameters])
+    yield inner
+    if _is_variadic(callback):  # the wrapper may supply the first arguments
+        yield from (inner.replace(parameters=parameters[at:]) for at in range(1, len(parameters)))
+
+
+def _bind(signature: inspect.Signature, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Arguments:
+    bound = signature.bind(*args, **kwargs)
+    bound.apply_defaults()
+    return Arguments(bound.args, bound.kwargs, list(bound.arguments.values()))
 
 
 class DefaultNames:

@@ -6,37 +6,49 @@ take effect at any later time; ``scripts.py`` says why that does no harm.
 
 Only Redis' silence counts against the timeout, not the time that this process needs. A burst of
 callers therefore queues here, where it costs nothing, and only a few commands are under way.
+
+A client is *plain* if it is one of redis-py, and not a proxy or one with its own
+``execute_command``. Any other may send each caller to other keys, so callers then share nothing. An
+own ``execute_command`` gets each command singly and in the caller's thread, whose state it may use.
 """
 
+import contextvars
 import itertools
 import math
 import random
 import threading
 import time
 from collections import OrderedDict, defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
 import redis.asyncio
 from redis import exceptions
 from redis.asyncio.cluster import PipelineCommand
+from redis.backoff import NoBackoff
 from redis.crc import key_slot
 
-from pyredis.caching.direct import DirectConnections
+from pyredis.caching import clock
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.policy import milliseconds
-from pyredis.caching.scripts import PROBE, Script
-from pyredis.caching.steps import FAILURES, INTERRUPTIONS, POLL, Call, Driver, Scheduler, Steps, log
+from pyredis.caching.scripts import PROBE, SCAN, Script
+from pyredis.caching.steps import (
+    INTERRUPTIONS,
+    POLL,
+    Call,
+    Driver,
+    Origin,
+    Steps,
+    log,
+)
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
-_REFUSALS = (exceptions.ConnectionError, exceptions.ResponseError)  # of a login, too
 # Some of redis-py's pools raise a plain ConnectionError when they are full, with these messages.
 _FULL_POOL = ("Too many connections", "No connection available.")
-_CONNECTION_OPTIONS = frozenset(
-    "host port path username password credential_provider client_name connection_pool "
-    "socket_connect_timeout".split()
-)
+_CLIENTS = (redis.Redis, redis.RedisCluster, redis.asyncio.Redis, redis.asyncio.RedisCluster)
+_ROUTING = ("execute_command", "_execute_command", "connection_pool")  # they decide where keys are
 _SLICES = 10  # A timeout is waited for in this many parts.
 _TIMEOUTS_MAX = 10  # the limit of a probe, and of a wait that is not due to Redis
 _IN_FLIGHT_MAX = 16  # commands with the same script and node
@@ -57,9 +69,21 @@ ScriptCall = tuple[Sequence[bytes], Sequence[object]]
 
 _Attempt = Callable[[str], Steps[Any]]  # sends a command to the node of this name
 
+_pinned = contextvars.ContextVar[Any]("client")  # in background work, that of the caller
+
 
 class NotSentError(UnavailableError):
     """A command was not sent, so it has had no effect."""
+
+
+@dataclass(slots=True)
+class _Outage:
+    """A node that has failed, and the last probe of it."""
+
+    message: str
+    probed_at: float
+    probe: Call | None = None
+    unanswered: int = 0  # probes in a row
 
 
 class _Queue:
@@ -87,29 +111,48 @@ class _Queue:
 
 
 class Backend:
-    """Runs scripts, and skips an unreachable node until a probe in the background has reached it.
+    """Runs scripts, and skips an unreachable node until a probe has reached it.
 
     Without this, every caller would wait for the timeout during an outage.
     """
 
     def __init__(self, client: Any, driver: Driver, timeout: float, retry_after: float) -> None:
         self.retry_after = retry_after
-        self._client = client
+        self.timeout = timeout
+        self._given = client
         self._driver = driver
-        self._timeout = timeout
         self.is_cluster = hasattr(client, "get_node_from_key")
-        self._outages: dict[str, str] = {}  # the error, by node
-        self._probes = Scheduler(driver)
+        self.is_async = hasattr(client, "aclose")
+        self._outages: dict[str, _Outage] = {}  # by node
         self._interrupted: set[Call] = set()  # commands whose callers were cancelled
-        self._quick_checks: dict[str, tuple[Call, float]] = {}  # the last and its time, by node
         self._replied_at: dict[str, float] = {}  # by node
         self._last_failures: dict[str, Exception] = {}  # by node
         # Also by script, so that a lease is not renewed only after thousands of reads.
         self._queues = defaultdict[tuple[str, Script], _Queue](_Queue)
         self._lock = threading.RLock()  # the garbage collector may end a caller at any time
         self._quiet_until = 0.0
-        self._direct = DirectConnections(driver, self._pool, timeout / _SLICES)
-        self._is_async = hasattr(client, "__aenter__")
+
+    @property
+    def is_plain(self) -> bool:
+        return _is_plain(self._given)
+
+    @property
+    def _client(self) -> Any:
+        """The client, or the one for which a mere proxy stands in this call."""
+        if _is_plain(self._given):
+            return self._given
+        if (pinned := _pinned.get(None)) is not None:
+            return pinned
+        target = getattr(self._given.execute_command, "__self__", None)
+        return target if isinstance(target, _CLIENTS) else self._given
+
+    def origin(self) -> Origin:
+        """Return what lets background work act for the present caller."""
+        if self.is_plain:
+            return _anywhere
+        context = contextvars.copy_context()
+        context.run(_pinned.set, self._client)
+        return partial(self._driver.within, context)
 
     def run(
         self, script: Script, keys: Sequence[bytes], *arguments: object, is_vital: bool = False
@@ -118,15 +161,10 @@ class Backend:
 
         A vital command has no alternative: it ignores the breaker, and only the client gives it up.
         """
-        if script.is_for_reads and not (self._is_async or self._outages):
-            command = "EVALSHA", script.digest, len(keys), *keys, *arguments
-            reply = yield partial(self._direct.execute, self.node_of(keys[0]), *command)
-            if reply is not None:
-                return reply
         attempt = partial(self._evaluate, script, keys, arguments, None if is_vital else 1)
         if is_vital:  # it may hang for ever, so nobody must queue behind it
-            return (yield from self._send(attempt, keys[0], is_vital=True))
-        return (yield from self._in_turn(script, attempt, keys[0]))
+            return self._send(attempt, keys[0], is_vital=True)
+        return self._in_turn(script, attempt, keys[0])
 
     def run_each(self, script: Script, calls: Sequence[ScriptCall]) -> Steps[list[Any]]:
         """Return the reply, or else the UnavailableError, of each of many calls of a script.
@@ -162,8 +200,10 @@ class Backend:
                 replies[at] = self._failure(reply, keys[0])
         return replies
 
-    def _pipelines(self, calls: Sequence[ScriptCall]) -> Iterator[list[int]]:
+    def _pipelines(self, calls: Sequence[ScriptCall]) -> Iterator[tuple[int, ...]]:
         """Yield the positions of calls that can share a pipeline: they have the same node."""
+        if not _is_plain(self._client):  # a pipeline would go round its ``execute_command``
+            return
         by_node = defaultdict[str, list[int]](list)
         for at, (keys, _) in enumerate(calls):
             by_node[self.node_of(keys[0])].append(at)
@@ -171,7 +211,7 @@ class Backend:
             by_node.pop("", None)
         for positions in by_node.values():
             size = _PIPELINE_MAX // max(len(calls[at][0]) for at in positions)
-            yield from (positions[at : at + size] for at in range(0, len(positions), size))
+            yield from itertools.batched(positions, size, strict=False)
 
     def _evaluate_all(
         self, script: Script, calls: Sequence[ScriptCall], node: str
@@ -188,9 +228,10 @@ class Backend:
 
     def _pipeline(self, node: str, commands: Sequence[Sequence[object]]) -> Callable[[], Any]:
         """Return a function that sends commands to a node, and returns the replies and errors."""
+        given = self._client
 
         def execute() -> Any:
-            client = self._client
+            client = given
             if node:
                 target = client.get_node(node_name=node)
                 if target is None:
@@ -227,45 +268,48 @@ class Backend:
     def _send(self, attempt: _Attempt, key: bytes, *, is_vital: bool) -> Steps[Any]:
         """Return ``attempt(node)`` for a key's node, once the client has a free connection."""
         node = self.node_of(key)
-        started = time.monotonic()
-        while is_vital or node not in self._outages:
+        started = clock.now()
+        if self._outages and not is_vital:
+            yield from self.probe(key)
+        while is_vital or (outage := self._outages.get(node)) is None:
             try:
                 return (yield from attempt(node))
             except _ERRORS as error:
-                now = time.monotonic()
+                now = clock.now()
                 silence = now - max(started, self._replied_at.get(node, 0))
-                if not _is_pool_full(error) or silence > _TIMEOUTS_MAX * self._timeout:
+                if not _is_pool_full(error) or silence > _TIMEOUTS_MAX * self.timeout:
                     raise self._failure(error, key) from error
             delay = min(0.005 + (now - started) / 2, POLL) * random.uniform(0.5, 1)
             yield partial(self._driver.sleep, delay)
-        self._probes.resume()
-        raise NotSentError(self._outages.get(node, "Redis is unavailable."))
+        raise NotSentError(outage.message)
 
     def replicate(
         self, script: Script, key: bytes, arguments: Sequence[object], replicas: int
-    ) -> Steps[tuple[Any, int]]:
-        """Run a vital script and WAIT, and return both replies. Raises UnavailableError.
+    ) -> Steps[None]:
+        """Run a vital script until replicas confirm its write. Raises UnavailableError.
 
-        The script runs again if the client's own timeout is too short for one WAIT.
+        It runs again if the client's own timeout is too short for one WAIT.
         """
 
-        def attempt(node: str) -> Steps[tuple[Any, int]]:
+        def attempt(node: str) -> Steps[None]:
             options = getattr(self._pool(node), "connection_kwargs", {})
             patience = options.get("socket_timeout", _SOCKET_TIMEOUT) or math.inf
-            rounds = max(1, math.ceil(2 * self._timeout / patience))
+            rounds = max(1, math.ceil(2 * self.timeout / patience))
             # In one pipeline, since WAIT concerns the writes of its own connection.
             commands = [
                 ("EVAL", script.source, 1, key, *arguments),
-                ("WAIT", replicas, milliseconds(self._timeout / rounds)),
+                ("WAIT", replicas, milliseconds(self.timeout / rounds)),
             ]
             for _ in range(rounds):
                 reply, confirmed = yield from self._call(node, None, self._pipeline(node, commands))
                 for each in (reply, confirmed):
                     if isinstance(each, Exception):
                         raise each
+                if reply is None:
+                    raise UnavailableError("A failover has lost the write.")
                 if confirmed >= replicas:
-                    break
-            return reply, confirmed
+                    return
+            raise UnavailableError(f"{confirmed} of {replicas} replicas have confirmed the write.")
 
         return self._send(attempt, key, is_vital=True)
 
@@ -289,6 +333,27 @@ class Backend:
         self, node: str, timeouts: int | None, command: Callable[[], Any], repeats: int = 3
     ) -> Steps[Any]:
         """Call a method of the client, and wait for so many timeouts, or with None for ever."""
+        try:
+            if self.is_async or _is_plain(self._client):
+                reply = yield from self._call_apart(node, timeouts, command)
+            else:
+                reply = yield partial(contextvars.copy_context().run, command)
+        except (RuntimeError, AttributeError, ValueError) as error:
+            # redis-py raises these when another caller's failure has closed the connection, or for
+            # a redirection to a node without slots. Otherwise one that recurs is the program's.
+            if self._outages:
+                raise exceptions.ConnectionError(repr(error)) from error
+            if repeats:
+                return (yield from self._call(node, timeouts, command, repeats - 1))
+            if self.is_cluster and isinstance(error, AttributeError):
+                raise exceptions.ResponseError(repr(error)) from error
+            raise
+        self._replied_at[node] = clock.now()
+        return reply
+
+    def _call_apart(
+        self, node: str, timeouts: int | None, command: Callable[[], Any]
+    ) -> Steps[Any]:
         if timeouts and self._must_wait_in_pool(node):
             timeouts = _TIMEOUTS_MAX  # if Redis is frozen, a command that has a connection notices
         call = self._driver.start(command)
@@ -298,45 +363,35 @@ class Backend:
             self._interrupted -= {each for each in self._interrupted.copy() if each.done()}
             self._interrupted.add(call)
             raise
-        if not call.done():
-            assert timeouts is not None
-            call.cancel()
-            # The client may be repeating a login or a connection that was refused at once.
-            check = yield from self._quick_check(node, "PING")
-            if check.done() and isinstance(refusal := check.exception(), _REFUSALS):
-                raise refusal
-            raise exceptions.TimeoutError(f"no reply in {timeouts * self._timeout:g} s")
-        try:
-            reply = call.result()
-        except (RuntimeError, AttributeError, ValueError) as error:
-            # redis-py raises these when another caller's failure has closed the connection. But if
-            # one recurs while no node has failed, it is a fault of the program.
-            if self._outages:
-                raise exceptions.ConnectionError(repr(error)) from error
-            if not repeats:
-                raise
-            return (yield from self._call(node, timeouts, command, repeats - 1))
-        self._replied_at[node] = time.monotonic()
-        return reply
+        if call.done():
+            return call.result()
+        assert timeouts is not None
+        call.cancel()
+        raise exceptions.TimeoutError(
+            f"no reply in {timeouts * self.timeout:g} s, or the client is still retrying a refused "
+            "connection or login"
+        )
 
-    def _wait(self, call: Call, timeouts: int | None, node: str = "") -> Steps[None]:
+    def _wait(self, call: Call, timeouts: float | None, node: str = "") -> Steps[None]:
         """Wait for a command until its node has been silent for so many timeouts, or has failed."""
         if timeouts is None:
             yield partial(self._driver.wait, call, None)
             return
-        length = self._timeout / _SLICES
+        length = self.timeout / _SLICES
         silence = 0.0
         failure = self._last_failures.get(node)
         for _ in range(_TIMEOUTS_MAX * _SLICES):
-            if call.done() or silence >= timeouts * self._timeout:
+            if call.done() or silence >= timeouts * self.timeout:
                 return
-            started = time.monotonic()
+            started = clock.now()
             used = time.process_time()
             yield partial(self._driver.wait, call, length)
+            if call.done():
+                return
             if self._last_failures.get(node) is not failure:
-                timeouts = 1
+                timeouts = min(timeouts, 1)
             # While this process computes or is held up, the command may not even have been sent.
-            late = max(0, time.monotonic() - started - length)
+            late = max(0, clock.now() - started - length)
             silence += max(0, length - late - (time.process_time() - used))
             if self._replied_at.get(node, 0) > started:  # to others, so it has not failed
                 silence = 0
@@ -352,67 +407,52 @@ class Backend:
 
     def _failure(self, error: Exception, key: bytes) -> UnavailableError:
         """Log an error, and skip its node if that has failed. Return what to raise."""
-        is_login = isinstance(error, exceptions.AuthenticationError)
-        state = "refuses the login" if is_login else "is unavailable"
-        message = f"Redis {state}: {error}"
-        node = self.node_of(key)
-        self._direct.drop(node)
+        message = self._report(error)
         if _affects_node(error):
+            node = self.node_of(key)
             self._last_failures[node] = error
-            # Of several threads that fail at once, only the first starts a probe.
-            if self.retry_after and self._outages.setdefault(node, message) is message:
-                self._probes.later(self.retry_after, partial(self._probe, node, key))
-        if time.monotonic() >= self._quiet_until:
-            self._quiet_until = time.monotonic() + self.retry_after
-            log.warning("%s", message)
+            if self.retry_after:
+                self._outages.setdefault(node, _Outage(message, clock.now()))
         return UnavailableError(message)
 
-    def _probe(self, node: str, key: bytes) -> Steps[None]:
-        try:
-            yield from self._evaluate(PROBE, [key], (), _TIMEOUTS_MAX, node)
-        except _ERRORS as error:
-            if _affects_node(error):
-                self._probes.later(self.retry_after, partial(self._probe, node, key))
-                return
-        self._outages.pop(node, None)
+    def _report(self, error: object) -> str:
+        is_login = isinstance(error, exceptions.AuthenticationError)
+        message = f"Redis {'refuses the login' if is_login else 'is unavailable'}: {error}"
+        if clock.now() >= self._quiet_until:
+            self._quiet_until = clock.now() + self.retry_after
+            log.warning("%s", message)
+        return message
 
-    def retry_now(self, key: bytes) -> Steps[None]:
-        """End the outage of a key's node, without waiting for the probe, if it answers at once."""
-        if (node := self.node_of(key)) in self._outages:
-            check = yield from self._quick_check(node, "EVAL", PROBE.source, 1, key)
-            if check.done() and not check.cancelled() and check.exception() is None:
-                self._outages.pop(node, None)
+    def probe(self, key: bytes, *, is_urgent: bool = False) -> Steps[None]:
+        """End the outage of a key's node if a probe has reached it, and send one if that is due.
 
-    def _quick_check(self, node: str, *command: object) -> Steps[Call]:
-        """Send a command on a new connection, without retries, and wait for a tenth of a timeout.
-
-        Callers share an unanswered check, so a frozen node delays them only once in each timeout.
+        Callers share a probe, and wait for it only during its first tenth of a timeout.
         """
-
-        def send() -> Steps[None]:
-            connection = self.new_connection(node, self._timeout)
-            try:
-                yield connection.connect
-                yield partial(connection.send_command, *command)
-                yield connection.read_response
-            except FAILURES:
-                yield connection.disconnect
-                raise
-            yield connection.disconnect
-
-        check, started = self._quick_checks.get(node, (None, 0))
-        if check is None or check.done():
-            check = self._driver.start(partial(self._driver.run, send()))
-            started = time.monotonic()
-            self._quick_checks[node] = check, started
-        if (left := started + self._timeout / _SLICES - time.monotonic()) > 0:
-            yield partial(self._driver.wait, check, left)
-        return check
+        node = self.node_of(key)
+        if (outage := self._outages.get(node)) is None:
+            return
+        send = partial(self._client.execute_command, "EVAL", PROBE.source, 1, key)
+        with self._lock:
+            probe = outage.probe
+            # Each unanswered probe may hold a thread and a connection, so they become rarer.
+            unanswered = outage.unanswered + 1 if probe and not probe.done() else 0
+            pause = min(unanswered, _TIMEOUTS_MAX) * self.timeout
+            pause = max(pause, 0 if is_urgent else self.retry_after)
+            if clock.now() - outage.probed_at >= pause and not _has_reached(probe):
+                if probe and probe.done() and not probe.cancelled():
+                    outage.message = self._report(probe.exception())
+                outage.probe = probe = self._driver.start(send)
+                outage.probed_at, outage.unanswered = clock.now(), unanswered
+        if probe and clock.now() - outage.probed_at < self.timeout / _SLICES:
+            yield from self._wait(probe, 0.5 / _SLICES, node)
+        if _has_reached(probe):
+            self._outages.pop(node, None)
 
     def close(self) -> None:
         """End the probes, so that all nodes are tried again, and none is skipped from now on."""
-        self._probes.close()
-        self._direct.close()
+        for outage in list(self._outages.values()):
+            if outage.probe:
+                outage.probe.cancel()
         self._outages.clear()
         self.retry_after = 0
 
@@ -429,33 +469,62 @@ class Backend:
         """Return the names of all primaries, as ``node_of`` gives them."""
         return [node.name for node in self._client.get_primaries()] if self.is_cluster else [""]
 
-    def batches(self, keys: Sequence[bytes]) -> Iterator[list[bytes]]:
+    def batches(self, keys: Iterable[bytes]) -> Iterator[tuple[bytes, ...]]:
         """Yield the keys in groups that one script can take: in a cluster, those of one slot."""
+        size = 1 if self.is_cluster and not _is_plain(self._client) else _BATCH_MAX
         by_slot: dict[int, list[bytes]] = {}
         for key in keys:
             by_slot.setdefault(key_slot(key) if self.is_cluster else 0, []).append(key)
         for group in by_slot.values():
-            yield from (group[at : at + _BATCH_MAX] for at in range(0, len(group), _BATCH_MAX))
+            yield from itertools.batched(group, size, strict=False)
 
     def scan(self, prefix: bytes) -> Steps[set[bytes]]:
-        """Return the keys of all primaries that begin with a prefix. Raises UnavailableError."""
-        yield from self.run(PROBE, [prefix])  # an asyncio cluster client learns its nodes by this
-        pattern = b"".join(b"\\%c" % byte for byte in prefix) + b"*"
+        """Return the keys of all primaries that begin with a prefix. Raises UnavailableError.
+
+        A cluster is scanned twice: a key that moves during one pass stays during the other.
+        """
+        yield from self.probe(prefix, is_urgent=True)
+        stored = yield from self.run(PROBE, [prefix])
+        if not stored.endswith(prefix):
+            raise UnavailableError("The client changes keys by more than a prefix.")
         keys: set[bytes] = set()
-        for node in self.primaries():
-            target = {"target_nodes": self._client.get_node(node_name=node)} if node else {}
-            scan = partial(
-                self._client.scan, match=pattern, count=1000, NEVER_DECODE=True, **target
-            )
-            cursor = None
-            while cursor != 0:
-                try:
-                    cursor, page = yield from self._call(node, 1, partial(scan, cursor or 0))
-                except _ERRORS as error:
-                    raise UnavailableError(f"Redis is unavailable: {error}") from error
-                cursor = cursor[node] if node else cursor
-                keys.update(page)
+        try:
+            for _ in range(2 if self.is_cluster else 1):
+                for node in (yield from self._nodes_with_keys()):
+                    cursor = None
+                    while cursor != b"0":
+                        command = "EVAL", SCAN.source, 0, stored, cursor or 0
+                        cursor, page = yield from self._ask(node, *command)
+                        keys.update(prefix + key.removeprefix(stored) for key in page)
+        except _ERRORS as error:
+            raise UnavailableError(f"Redis is unavailable: {error}") from error
         return keys
+
+    def _nodes_with_keys(self) -> Steps[list[str]]:
+        """Have a cluster client learn the primaries anew, and return them."""
+        if not self.is_cluster:
+            return [""]
+        for _ in range(_SLICES):
+            yield from self._call("", _TIMEOUTS_MAX, self._client.nodes_manager.initialize)
+            nodes, reached, needed = self.primaries(), set(), set()
+            for node in nodes:
+                table = yield from self._ask(node, "CLUSTER", "NODES")
+                for own_id, _, flags, *rest in map(bytes.split, table.strip().splitlines()):
+                    if flags.startswith(b"myself,master"):
+                        reached.add(own_id)
+                    for slots in rest[5:]:  # such as 0-99, or [7->-ID] for one that is leaving
+                        needed.add(slots.partition(b"->-")[2].rstrip(b"]") or own_id)
+            if needed <= reached:
+                return nodes
+            yield partial(self._driver.sleep, POLL)
+        raise UnavailableError("A node is getting its first slot, and the client cannot reach it.")
+
+    def _ask(self, node: str, *command: object) -> Steps[Any]:
+        target = {"target_nodes": self._client.get_node(node_name=node)} if node else {}
+        if None in target.values():
+            raise exceptions.ConnectionError(f"{node} has left the cluster")
+        send = partial(self._client.execute_command, *command, NEVER_DECODE=True, **target)
+        return self._call(node, 1, send)
 
     def _pool(self, node: str) -> Any:
         """Return a node's connection pool. A node of an asyncio cluster client is its own."""
@@ -474,14 +543,35 @@ class Backend:
         return isinstance(pool, redis.BlockingConnectionPool) and pool.pool.empty()
 
     def new_connection(self, node: str, timeout: float) -> Any:
-        """Return an unconnected RESP2 connection, with the client's credentials and TLS options."""
+        """Return an unconnected RESP2 connection without retries, and else like the client's."""
         source = self._pool(node)
+        retry = (redis.asyncio.retry if self.is_async else redis.retry).Retry(NoBackoff(), 0)
+        own = {"protocol": 2, "decode_responses": False, "health_check_interval": 0, "retry": retry}
+        # Maintenance notifications need RESP3.
         options = {
-            name: value
-            for name, value in source.connection_kwargs.items()
-            if name in _CONNECTION_OPTIONS or name.startswith("ssl_")
+            name: each for name, each in source.connection_kwargs.items() if "maint" not in name
         }
-        return source.connection_class(**options, protocol=2, socket_timeout=timeout)
+        return source.connection_class(**options | own | {"socket_timeout": timeout})
+
+
+def _is_plain(client: Any) -> bool:
+    kind = type(client)
+    if "execute_command" in getattr(client, "__dict__", ()):
+        return False
+    return kind in _CLIENTS or any(
+        issubclass(kind, base) and all(getattr(kind, n, 0) == getattr(base, n, 0) for n in _ROUTING)
+        for base in _CLIENTS
+    )
+
+
+def _anywhere[T](steps: Steps[T]) -> Steps[T]:
+    return steps
+
+
+def _has_reached(probe: Call | None) -> bool:
+    if probe is None or not probe.done() or probe.cancelled():
+        return False
+    return not (isinstance(error := probe.exception(), _ERRORS) and _affects_node(error))
 
 
 async def _execute_on_node(node: Any, commands: Sequence[Sequence[object]]) -> list[Any]:

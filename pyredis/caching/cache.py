@@ -121,7 +121,7 @@ class Cache(Reading[ThreadDriver], Writing[ThreadDriver]):
     def clear(self, prefix: str = "") -> bool:
         """Like ``invalidate``, for all keys that begin with ``prefix``. Queued writes stay.
 
-        It scans all keys of the server.
+        It scans all keys of the server, and those of a cluster twice, so that slots may move.
 
         Args:
             prefix: The start of the keys, without the namespace. By default all keys match.

@@ -3,8 +3,9 @@
 import functools
 import inspect
 import types
+from annotationlib import Format
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Protocol, Unpack, cast
+from typing import Any, Concatenate, Protocol, Unpack, cast, overload
 
 from pyredis.caching.arguments import Keys, class_name
 from pyredis.caching.cache import AsyncCache, Cache
@@ -16,12 +17,14 @@ class _ChangedArguments(BaseException):
     """Interrupts a load, and unlike an error is neither shared nor replaced by a stale value."""
 
 
-class CachedFunction[**P, R](Protocol):
-    """A function under ``cached``."""
+class CachedFunction[**P, R, Done](Protocol):
+    """A function under ``cached``. ``Done`` is ``bool``, or a coroutine with an ``AsyncCache``."""
 
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R: ...
 
-    def __get__(self, instance: object, owner: type | None = None) -> CachedFunction[..., R]: ...
+    def __get__(
+        self, instance: object, owner: type | None = None
+    ) -> CachedFunction[..., R, Done]: ...
 
     def key(self, *args: P.args, **kwargs: P.kwargs) -> str:
         """Return the cache key of a call.
@@ -34,7 +37,7 @@ class CachedFunction[**P, R](Protocol):
             TypeError: The arguments do not fit the function, or cannot be part of a key.
         """
 
-    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> Any:
+    def invalidate(self, *args: P.args, **kwargs: P.kwargs) -> Done:
         """Invalidate the result of a call. With an ``AsyncCache``, this must be awaited.
 
         Args:
@@ -46,7 +49,7 @@ class CachedFunction[**P, R](Protocol):
             TypeError: The arguments do not fit the function, or cannot be part of a key.
         """
 
-    def clear(self) -> Any:
+    def clear(self) -> Done:
         """Invalidate the results of all calls, by ``Cache.clear``.
 
         Raises:
@@ -54,14 +57,44 @@ class CachedFunction[**P, R](Protocol):
         """
 
 
-def cached[**P, R](
-    cache: Cache | AsyncCache,
+class _PlainMethod[S, **P, R](Protocol):
+    def __call__(_, /, self: S, *args: P.args, **kwargs: P.kwargs) -> R: ...
+
+
+class _CachedMethod[S, **P, R, Done](Protocol):
+    @overload
+    def __get__(
+        self, instance: None, owner: type
+    ) -> CachedFunction[Concatenate[S, P], R, Done]: ...
+
+    @overload
+    def __get__(self, instance: object, owner: type) -> CachedFunction[P, R, Done]: ...
+
+
+class _Decorator[Done](Protocol):
+    """A type checker knows a method by the name ``self``."""
+
+    @overload
+    def __call__[S, **P, R](
+        self, method: _PlainMethod[S, P, R], /
+    ) -> _CachedMethod[S, P, R, Done]: ...
+
+    @overload
+    def __call__[**P, R](self, function: Callable[P, R], /) -> CachedFunction[P, R, Done]: ...
+
+
+class _AnyCache[Done](Protocol):
+    def invalidate(self, key: str) -> Done: ...
+
+
+def cached[Done](
+    cache: _AnyCache[Done],
     *,
     name: str | None = None,
     key: Callable[..., object] | None = None,
     tags: Sequence[str] | Callable[..., Sequence[str]] | None = None,
     **options: Unpack[UntaggedOptions],
-) -> Callable[[Callable[P, R]], CachedFunction[P, R]]:
+) -> _Decorator[Done]:
     """Return a decorator that caches a function's results by its name and arguments.
 
     A call of the decorated function can raise the errors of ``Cache.get``. The function also gets
@@ -74,7 +107,8 @@ def cached[**P, R](
             function of the same name. Functions with the same ``name`` share their results.
         key: A function that receives the arguments, and returns what identifies the call. It is
             needed for arguments other than plain data, such as the ``self`` of most methods.
-        tags: The tags of each result, or a function of the arguments that returns them.
+        tags: The tags of each result, or a function of the arguments that returns them. They add
+            to those of the cache.
         **options: The other fields of ``Policy``.
 
     Raises:
@@ -91,24 +125,26 @@ def cached[**P, R](
         fixed_options["tags"] = tags
     override(cache.policy, fixed_options)  # reports a bad option before any call
 
-    def decorate(function: Callable[P, R]) -> CachedFunction[P, R]:
+    def decorate(function: Callable[..., object]) -> Any:
         is_async = inspect.iscoroutinefunction(function)
         if is_async != isinstance(cache, AsyncCache):
             raise TypeError("Use an AsyncCache for a coroutine function, and a Cache otherwise.")
         keys = Keys(function, name, key)
+        tags_of = keys.callback("tags", tags) if callable(tags) else None
         if not name:
             cache._default_names.claim(function)
 
-        def call(*args: P.args, **kwargs: P.kwargs) -> object:
+        def call(*args: object, **kwargs: object) -> object:
             plain = functools.partial(function, *args, **kwargs)
-            identify = functools.partial(keys.identify, *args, **kwargs)
+            arguments = keys.bind(args, kwargs)
+            identify = functools.partial(keys.identify, arguments)
             identity = identify()
             call_options = fixed_options.copy()
-            if callable(tags):
-                call_options["tags"] = tags(*args, **kwargs)
+            if tags_of:
+                call_options["tags"] = tags_of(arguments)
             return cache._driver.run(_call(cache, plain, identify, identity, call_options))
 
-        async def call_async(*args: P.args, **kwargs: P.kwargs) -> object:
+        async def call_async(*args: object, **kwargs: object) -> object:
             return await cast("Awaitable[object]", call(*args, **kwargs))
 
         wrapper = functools.wraps(function)(call_async if is_async else call)
@@ -117,7 +153,7 @@ def cached[**P, R](
             invalidate=lambda *args, **kwargs: cache.invalidate(keys.of_call(*args, **kwargs)),
             clear=lambda: cache.clear(keys.prefix),
         )
-        return cast("CachedFunction[P, R]", _Method(wrapper) if class_name(function) else wrapper)
+        return _Method(wrapper) if class_name(function) else wrapper
 
     return decorate
 
@@ -153,6 +189,10 @@ class _Method:
         self.__dict__.update(function.__dict__, __doc__=function.__doc__)  # for functools.wraps
         self._function = function
 
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:  # ``mock.create_autospec`` binds ``self`` only for a function
+        return types.FunctionType
+
     def __getattr__(self, name: str) -> object:
         return getattr(self.__dict__.get("_function"), name)
 
@@ -163,7 +203,9 @@ class _Method:
         if instance is None:
             return self._function
         bound = _Method(types.MethodType(self._function, instance))
-        bound.__dict__["__signature__"] = inspect.signature(bound._function)
+        bound.__dict__["__signature__"] = inspect.signature(
+            bound._function, annotation_format=Format.FORWARDREF
+        )
         for name in ("key", "invalidate"):
             bound.__dict__[name] = functools.partial(getattr(self._function, name), instance)
         return bound

@@ -2,7 +2,6 @@
 
 import os
 import re
-import time
 import weakref
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -26,7 +25,7 @@ from pyredis.caching.policy import (
     override,
     seconds,
 )
-from pyredis.caching.request import Demands, Outcome, Request, callers
+from pyredis.caching.request import BULK, Demands, Outcome, Request, callers
 from pyredis.caching.stats import Stats
 from pyredis.caching.steps import INTERRUPTIONS, Driver, Scheduler, Steps, log
 from pyredis.caching.tags import Tags
@@ -63,7 +62,7 @@ class Logic[D: Driver]:
 
         Args:
             client: A ``Redis`` or ``RedisCluster`` of redis-py; for an ``AsyncCache``, of
-                ``redis.asyncio``. The cache does not close it.
+                ``redis.asyncio``. It may be a proxy or a subclass. The cache does not close it.
             namespace: The prefix of all keys: letters, digits, ``.``, ``-`` and ``_``.
             classes: The dataclasses, named tuples and enums that values may contain.
             serializer: An object with ``dumps`` and ``loads``, in place of JSON and ``classes``.
@@ -84,9 +83,10 @@ class Logic[D: Driver]:
         """
         package = self._package.__name__
         # Other libraries have the same methods, but their own errors. A proxy of a client will do.
-        target = getattr(getattr(client, "execute_command", None), "__self__", client)
-        kinds = (self._package.Redis, self._package.RedisCluster)
-        if not (isinstance(client, kinds) or isinstance(target, kinds)):
+        library = self._package
+        parts = client, getattr(client, "connection_pool", 0), getattr(client, "nodes_manager", 0)
+        kinds = library.Redis, library.ConnectionPool, library.cluster.NodesManager
+        if not any(isinstance(each, kinds) for each in parts):
             raise TypeError(
                 f"{type(self).__name__} needs a {package}.Redis or a {package}.RedisCluster."
             )
@@ -121,7 +121,7 @@ class Logic[D: Driver]:
         self._tier = LocalTier(backend, driver, self._prefix, self._local_size, self._local_ttl)
         self._changes = Changes(backend, driver, self._tier)
         self._tags = Tags(backend, self._changes, own_keys)
-        self._renewals = Scheduler(driver)
+        self._renewals = Scheduler(driver, backend.origin)
         self._queue = WriteQueue(backend, self._renewals, own_keys + self._prefix + b"writes}")
         self._stats = Stats(self._namespace, is_exported=self._metrics)
         self._misses = TokenBucket(self._max_misses) if self._max_misses else None
@@ -161,7 +161,7 @@ class Logic[D: Driver]:
             callers.set(callers.get() - outcomes)
 
     def _renew(self, requests: Sequence[Request]) -> Steps[None]:
-        is_hung = int(time.monotonic() - requests[0].started > _HUNG_S)
+        is_hung = int(requests[0].waited > _HUNG_S or requests[0].token.startswith(BULK))
         lease_ms = milliseconds(requests[0].policy.lease)
         calls = [([each.key], (each.token, lease_ms, is_hung)) for each in requests]
         yield from self._backend.run_each(scripts.RENEW, calls)
@@ -171,7 +171,7 @@ class Logic[D: Driver]:
         self._changes.stop()
         self._backend.close()
         yield from self._tier.close()
-        yield self._driver.join
+        yield from self._driver.join()
         yield from self._changes.flush()
 
     def _key(self, key: str) -> bytes:
@@ -180,9 +180,6 @@ class Logic[D: Driver]:
         if key.startswith(_RESERVED):
             raise ValueError(f"Keys that begin with {_RESERVED} are the cache's own.")
         return self._prefix + key.encode()
-
-    def _request(self, key: str, options: Options, variant: str = "") -> Request:
-        return self._requests([key], options, variant)[0]
 
     def _requests(self, keys: Iterable[str], options: Options, variant: str = "") -> list[Request]:
         policy = override(self.policy, options)

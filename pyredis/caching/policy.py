@@ -4,11 +4,12 @@ import inspect
 import math
 import random
 import threading
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, NamedTuple, TypedDict
+
+from pyredis.caching import clock
 
 
 def check_number(name: str, value: object, minimum: float, maximum: float = 1e9) -> None:
@@ -23,6 +24,15 @@ def check_writer(writer: object) -> None:
         raise TypeError(f"A writer must be callable, not {type(writer).__name__}.")
     if inspect.isgeneratorfunction(writer) or inspect.isasyncgenfunction(writer):
         raise TypeError("A writer must not be a generator function: its body would never run.")
+
+
+def not_awaitable[T](option: str, result: T) -> T:
+    """Return the result of an option's function. Raises TypeError if it must be awaited."""
+    if inspect.isawaitable(result) or inspect.iscoroutinefunction(result):
+        if inspect.iscoroutine(result):
+            result.close()
+        raise TypeError(f"{option} must return a value, not a coroutine.")
+    return result
 
 
 def seconds(name: str, value: object, minimum: float = 0) -> float:
@@ -76,7 +86,7 @@ class Policy:
             with its own number accepts no loaded value that is older.
         condition: A function of a value that says whether to cache it.
         tags: Names by which ``invalidate_tag`` finds the value. Each costs a command at every read.
-            A read accepts no value that lacks one of its tags.
+            A read accepts no value that lacks one of its tags. A call's add to the cache's.
         negative_ttl: How many seconds ``None`` is fresh, but at most ``ttl``. With 0, ``None`` is
             not cached.
         jitter: Each TTL is shortened by a random fraction up to this one, from 0 to 1.
@@ -94,7 +104,7 @@ class Policy:
     Raises:
         ValueError: A number or a time is invalid or out of range. ``ttl`` and ``lease`` must be at
             least a millisecond.
-        TypeError: ``condition``, ``tags`` or ``stale_on`` has the wrong type.
+        TypeError: ``condition``, ``tags``, ``stale_on`` or a function has the wrong type.
     """
 
     ttl: float | Callable[[Any], float | timedelta] = 300
@@ -111,7 +121,7 @@ class Policy:
     replicas: int = 1
 
     def __post_init__(self) -> None:
-        if not callable(self.ttl):
+        if not callable(not_awaitable("ttl", self.ttl)):
             self._convert_to_seconds("ttl", minimum=0.001)
         self._convert_to_seconds("lease", minimum=0.001)
         for name in ("negative_ttl", "stale_while_revalidate", "stale_if_error", "wait"):
@@ -120,7 +130,7 @@ class Policy:
         if type(self.replicas) is not int or self.replicas < 0:
             raise ValueError(f"replicas must be an integer of 0 or more, not {self.replicas!r}.")
         check_number("jitter", self.jitter, 0, 1)
-        if self.condition is not None and not callable(self.condition):
+        if self.condition is not None and not callable(not_awaitable("condition", self.condition)):
             raise TypeError("condition must be a function of the value.")
         if not isinstance(self.tags, list | tuple) or not all(
             type(tag) is str for tag in self.tags
@@ -139,11 +149,13 @@ class Policy:
 
         Raises:
             ValueError: The function in ``ttl`` has returned no valid time.
+            TypeError: One of the functions has returned a coroutine.
         """
-        if self.condition is not None and not self.condition(value):
+        if self.condition is not None and not not_awaitable("condition", self.condition(value)):
             return Lifetimes(0, 0)
         # The function may return a negative time for a value that has expired. It is not cached.
-        ttl = max(seconds("ttl", self.ttl(value), -1e9), 0) if callable(self.ttl) else self.ttl
+        given = not_awaitable("ttl", self.ttl(value)) if callable(self.ttl) else self.ttl
+        ttl = max(seconds("ttl", given, -1e9), 0)
         ttl = min(ttl, self.negative_ttl) if value is None else ttl
         fresh = milliseconds(ttl * (1 - self.jitter * random.random()))
         stale = milliseconds(max(self.stale_while_revalidate, self.stale_if_error))
@@ -159,7 +171,9 @@ class Policy:
 
 
 def override(policy: Policy, options: Mapping[str, Any]) -> Policy:
-    """Return a policy with some fields replaced. Raises TypeError or ValueError."""
+    """Return a policy with some fields replaced, and more tags. Raises TypeError or ValueError."""
+    if isinstance(tags := options.get("tags"), list | tuple):
+        options = {**options, "tags": [*policy.tags, *(t for t in tags if t not in policy.tags)]}
     return replace(policy, **options) if options else policy
 
 
@@ -169,12 +183,12 @@ class TokenBucket:
     def __init__(self, rate: float) -> None:
         self._rate = rate
         self._tokens = self._capacity = max(rate, 1)
-        self._updated = time.monotonic()
+        self._updated = clock.now()
         self._lock = threading.Lock()
 
     def take(self) -> bool:
         with self._lock:
-            now = time.monotonic()
+            now = clock.now()
             self._tokens = min(self._capacity, self._tokens + (now - self._updated) * self._rate)
             self._updated = now
             if self._tokens < 1:

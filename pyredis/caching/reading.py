@@ -5,18 +5,17 @@ other thread-local state or changed variables, and store a value that belongs to
 """
 
 import random
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from pyredis.caching import scripts
+from pyredis.caching import clock, scripts
 from pyredis.caching.backend import NotSentError
 from pyredis.caching.errors import OverloadError, SerializationError, UnavailableError
 from pyredis.caching.logic import Logic
 from pyredis.caching.policy import Lifetimes, Options, milliseconds
-from pyredis.caching.request import Request, Verdict, callers
+from pyredis.caching.request import BULK, Request, Verdict, callers, new_token
 from pyredis.caching.steps import INTERRUPTIONS, POLL, Driver, Steps, log
 
 Loader = Callable[[], Any]
@@ -27,8 +26,6 @@ _Load = Callable[[list[str]], Steps[Mapping[str, Any]]]  # either of them, as st
 class Reading[D: Driver](Logic[D]):
     """The methods of a cache that return values."""
 
-    # One key
-
     def _get(
         self, key: str, loader: Loader | None, default: Any, options: Options, variant: str = ""
     ) -> Steps[Any]:
@@ -36,130 +33,87 @@ class Reading[D: Driver](Logic[D]):
             return (yield from self._get_many([key], None, options)).get(key, default)
         if not callable(loader):
             raise TypeError(f"A loader must be callable, not {type(loader).__name__}.")
-        request = self._request(key, options, variant)
-        data = yield from self._fetch(request, loader)
-        try:
-            return self._decode(data)
-        except SerializationError:  # for example, stored by another version of the program
-            with suppress(UnavailableError):
-                yield from self._changes.delete(request.key)
-            request = self._request(key, options, variant)
-            request.is_counted = True
-            return self._decode((yield from self._fetch(request, loader)))
 
-    def _fetch(self, request: Request, loader: Loader) -> Steps[bytes]:
         def load(_: list[str]) -> Steps[Mapping[str, Any]]:
-            return {request.name: (yield from self._call_loader(loader))}
+            return {key: (yield from self._call_loader(loader))}
 
-        if self._local_size:
-            yield from self._read_tier([request])
-        try:
-            while request.data is None:
-                yield from self._read([request])
-                match request.verdict:
-                    case Verdict.LOAD | Verdict.REFRESH | Verdict.NESTED:
-                        yield from self._load_and_store([request], load)
-                    case Verdict.PASS if queued := (yield from self._queued([request])):
-                        request.data = self._encode(queued[request.name])
-                    case Verdict.PASS:
-                        yield from self._load_locally(request, load)
-                    case Verdict.WAIT:
-                        yield from self._pause(request)
-        except Exception as error:
-            if not self._fall_back([request], error):
-                raise
-        assert request.data is not None
-        return request.data
-
-    # Several keys
+        requests = self._requests([key], options, variant)
+        return (yield from self._values(requests, load, is_bulk=False))[key]
 
     def _get_many(
         self, keys: Iterable[str], loader: BulkLoader | None, options: Options
     ) -> Steps[dict[str, Any]]:
-        if isinstance(keys, str) or not (loader is None or callable(loader)):
-            raise TypeError("get_many needs a list of keys, and a function of such a list or None.")
-        requests = self._requests(dict.fromkeys(keys), options)
-        found = yield from self._peek(requests)
-        missing = [each for each in requests if each.name not in found]
-        for each in missing:
-            self._count(each, "misses")
-        if loader is None:  # a value must not expire while its write is queued
-            found |= yield from self._queued(missing)
-        elif missing:
-            yield from self._fetch_many(missing, loader)
-            found |= {each.name: self._decode(each.data or b"") for each in missing}
-        return {each.name: found[each.name] for each in requests if each.name in found}
-
-    def _peek(self, requests: Sequence[Request]) -> Steps[dict[str, Any]]:
-        """Return the values of those requests that have a fresh one."""
-        yield from self._read_tier(requests)
-        unread = {
-            each.key: each
-            for each in requests
-            if each.data is None and each.key not in self._changes.outdated
-        }
-        batches = list(self._backend.batches(list(unread)))
-        calls = [(batch, ("", *requests[0].demands)) for batch in batches]
-        replies = yield from self._backend.run_each(scripts.PEEK, calls)
-        tagged = {}
-        for batch, entries in zip(batches, replies, strict=True):
-            if isinstance(entries, UnavailableError):
-                continue
-            for key, entry in zip(batch, entries, strict=True):
-                if entry:
-                    tags, _, unread[key].data = entry.partition(b"\n")
-                    if tags:
-                        tagged[key] = tags
-        are_current = (yield from self._tags.check(tagged)) if tagged else {}
-        found, damaged = {}, []
-        for each in requests:
-            if each.data is not None and are_current.get(each.key, each.key not in tagged):
-                try:
-                    found[each.name] = self._decode(each.data)
-                    self._count(each, "hits")
-                except SerializationError:
-                    damaged.append(each.key)
-            each.data = None
-        if damaged:
-            with suppress(UnavailableError):
-                yield from self._changes.delete_all(damaged)
-        return found
-
-    def _fetch_many(self, requests: Sequence[Request], loader: BulkLoader) -> Steps[None]:
-        """Give each request its data. The loader gets the keys that nobody else is loading."""
-
         def load(keys: list[str]) -> Steps[Mapping[str, Any]]:
+            assert loader is not None
             loaded = yield from self._call_loader(partial(loader, keys[:]))
             if not all(isinstance(key, str) for key in loaded):  # or each value would be None
                 raise TypeError("The keys that a loader returns must be strings, as those it gets.")
             return {key: loaded.get(key) for key in keys}
 
+        if isinstance(keys, str) or not (loader is None or callable(loader)):
+            raise TypeError("get_many needs a list of keys, and a function of such a list or None.")
+        requests = self._requests(dict.fromkeys(keys), options)
+        return self._values(requests, None if loader is None else load, is_bulk=True)
+
+    def _values(
+        self, requests: Sequence[Request], load: _Load | None, *, is_bulk: bool
+    ) -> Steps[dict[str, Any]]:
+        """Return the values that are found or loaded, by key."""
+        yield from self._fetch(requests, load, is_bulk=is_bulk)
+        found, damaged = {}, []
+        for each in requests:
+            try:
+                if each.data is not None:
+                    found[each.name] = self._decode(each.data)
+            except SerializationError:  # for example, stored by another version of the program
+                if each.is_repeated:
+                    raise
+                damaged.append(each.repeated())
+        if not damaged:
+            return found
+        with suppress(UnavailableError):
+            yield from self._changes.delete_all([each.key for each in damaged])
+        found |= yield from self._values(damaged, load, is_bulk=is_bulk)
+        return {each.name: found[each.name] for each in requests if each.name in found}
+
+    def _fetch(
+        self, requests: Sequence[Request], load: _Load | None, *, is_bulk: bool
+    ) -> Steps[None]:
+        """Give the requests their data: from the second tier, Redis, the queue or the loader."""
+        yield from self._changes.keep_time()
+        if self._local_size:
+            yield from self._tier.catch_up()
+            for each in requests:
+                each.data = self._tier.get(each.key, each.demands)
+                if each.data is not None:
+                    self._count(each, "local_hits")
+        if is_bulk:  # Without tokens, one command can read many keys.
+            yield from self._read(_open(requests))
+        if load is None:  # a value must not expire while its write is queued
+            yield from self._take_queued(_open(requests))
+        else:
+            yield from self._load_or_wait(_open(requests), load, is_bulk=is_bulk)
+
+    def _load_or_wait(self, requests: list[Request], load: _Load, *, is_bulk: bool) -> Steps[None]:
+        """The loader gets the keys that nobody else is loading."""
+        for each in requests:
+            each.token = BULK + new_token() if is_bulk else new_token()
         while requests:
             yield from self._read(requests)
-            own = [
-                each for each in requests if each.data is None and each.verdict is not Verdict.WAIT
-            ]
+            own = [each for each in _open(requests) if each.verdict is not Verdict.WAIT]
             try:
-                yield from self._load_and_store(own, load)
-            except Exception as error:
-                if not self._fall_back([each for each in own if each.data is None], error):
-                    raise
-            if requests := [each for each in requests if each.data is None]:
-                try:
+                if own and not is_bulk and own[0].verdict is Verdict.PASS:
+                    yield from self._load_locally(own[0], load)
+                elif own:
+                    yield from self._load_and_store(own, load)
+                if requests := _open(requests):
                     yield from self._pause(requests[0])
-                except OverloadError as error:
-                    if not self._fall_back(requests, error):
-                        raise
-                    return
+            except Exception as error:
+                if not self._fall_back(_open(own) or requests, error):
+                    raise
+                requests = _open(requests)
 
     # Asking Redis
-
-    def _read_tier(self, requests: Sequence[Request]) -> Steps[None]:
-        yield from self._tier.catch_up()
-        for each in requests:
-            each.data = self._tier.get(each.key, each.demands)
-            if each.data is not None:
-                self._count(each, "local_hits")
 
     def _read(self, requests: Sequence[Request]) -> Steps[None]:
         """Give each request a verdict. Without Redis, or for a foreign key, it is PASS."""
@@ -174,32 +128,36 @@ class Reading[D: Driver](Logic[D]):
 
     def _try_to_read(self, requests: Sequence[Request]) -> Steps[list[Request]]:
         """Return the requests that must read again, since a tag of their value has changed."""
-        sent, calls = [], []
+        sent = {}
         for each in requests:
             if each.key in self._changes.outdated and not (
                 yield from self._changes.catch_up(each.key)
             ):
                 self._bypass(each)
                 continue
-            # Another caller can learn of this read's lease before the reply has arrived here.
-            self._leased_loads[each.token] = each.own
-            sent.append((each, self._tier.reserve(each.key)))
-            calls.append(([each.key], each.read_arguments()))
-        replies = yield from self._backend.run_each(scripts.READ, calls)
+            sent[each.key] = each
+            if each.token:  # Another caller can learn of the lease before the reply is here.
+                self._leased_loads[each.token] = each.own
+        slots = {key: self._tier.reserve(key) for key in sent}
+        groups = [(key,) for key in sent] if requests[0].token else self._backend.batches(sent)
+        calls = [(keys, sent[keys[0]].read_arguments()) for keys in groups]
+        results = yield from self._backend.run_each(scripts.READ, calls)
         tagged = {}
-        for (each, slot), reply in zip(sent, replies, strict=True):
-            if isinstance(reply, UnavailableError):
-                self._bypass(each, may_have_lease=not isinstance(reply, NotSentError))
-            elif reply == scripts.FOREIGN:
-                self._log_foreign(each.key)
-                self._bypass(each)
-            elif (entry := scripts.parse_read(reply)).tags:
-                each.verdict = Verdict(entry.verdict)
-                tagged[each] = entry
-            else:
-                self._accept(each, entry)
-                if each.verdict is Verdict.HIT:
-                    self._tier.fill(slot, entry.data, entry.left_ms / 1000, each.demands)
+        for (keys, _), result in zip(calls, results, strict=True):
+            replies = result if isinstance(result, list) else [result] * len(keys)
+            for key, reply in zip(keys, replies, strict=True):
+                each = sent[key]
+                if isinstance(reply, UnavailableError):
+                    self._bypass(each, may_have_lease=not isinstance(reply, NotSentError))
+                elif reply == scripts.FOREIGN:
+                    self._log_foreign(key)
+                    self._bypass(each)
+                elif (entry := scripts.parse_read(reply)).tags:
+                    each.verdict = Verdict(entry.verdict)
+                    tagged[each] = entry
+                else:
+                    self._accept(each, entry)
+                    self._tier.fill(slots[key], entry, each.demands)
         return (yield from self._accept_tagged(tagged)) if tagged else []
 
     def _accept_tagged(self, entries: Mapping[Request, scripts.Entry]) -> Steps[list[Request]]:
@@ -219,12 +177,16 @@ class Reading[D: Driver](Logic[D]):
             self._count(request, "hits" if entry.left_ms > 0 else "stale_hits")
             return
         self._count(request, "misses")
+        if not request.token:
+            return
         may_replace_error = entry.left_ms + milliseconds(request.policy.stale_if_error) > 0
         request.fallback = entry.data if may_replace_error or verdict is Verdict.REFRESH else None
         request.awaited = entry.name if verdict is Verdict.WAIT else b""
         request.generation = b"" if verdict is Verdict.WAIT else entry.name
         request.outcome = self._leased_loads.get(request.awaited.decode(), request.outcome)
-        if request.outcome in callers.get():  # that loader or writer waits for this very read
+        must_not_wait = callers.get() or request.waited >= request.policy.wait
+        # In the first case, that loader or writer waits for this very read.
+        if request.outcome in callers.get() or (request.awaits_bulk and must_not_wait):
             request.verdict = Verdict.NESTED
             request.outcome = None
 
@@ -232,13 +194,15 @@ class Reading[D: Driver](Logic[D]):
         if may_have_lease or request.has_lease:
             self._changes.release_later(request.key, request.token)
         request.verdict = Verdict.PASS
+        request.awaited = b""
         self._count(request, "misses")
-        self._stats.count("bypassed")
+        if request.token:
+            self._stats.count("bypassed")
 
     def _pause(self, request: Request) -> Steps[None]:
         """Sleep before polling again for another caller's result, with backoff and jitter."""
-        waited = time.monotonic() - request.started
-        if waited >= request.policy.wait:
+        waited = request.waited
+        if waited >= request.policy.wait and not request.awaits_bulk:
             self._stats.count("rejected")
             raise OverloadError(
                 f"No value for {request.key.decode()!r} arrived in {request.policy.wait:g} s."
@@ -258,17 +222,15 @@ class Reading[D: Driver](Logic[D]):
     def _load_and_store(self, requests: Sequence[Request], load: _Load) -> Steps[None]:
         """Give each request its data, and store that of those which have the lease."""
         leased = [each for each in requests if each.has_lease]
-        started = time.monotonic()
+        started = clock.now()
         with self._leased(leased):
             try:
                 yield from self._note_tags(leased)
-                values = yield from self._queued(requests)
-                for each in requests:
-                    if each.name in values:
-                        each.data = self._encode(values[each.name])
-                    elif each.verdict is Verdict.PASS:
+                values = yield from self._take_queued(requests)
+                for each in _open(requests):
+                    if each.verdict is Verdict.PASS:
                         each.data = each.shared()
-                if needed := [each for each in requests if each.data is None]:
+                if needed := _open(requests):
                     values.update((yield from load([each.name for each in needed])))
                 encoded = [self._encode(values[each.name]) for each in needed]
                 lifetimes = [each.policy.lifetimes_ms(values[each.name]) for each in leased]
@@ -281,7 +243,7 @@ class Reading[D: Driver](Logic[D]):
                 each.data = data
             for each in leased:
                 each.own.data = each.data
-            yield from self._store(leased, lifetimes, time.monotonic() - started)
+            yield from self._store(leased, lifetimes, clock.now() - started)
 
     def _note_tags(self, requests: Sequence[Request]) -> Steps[None]:
         """Note the versions that the tags have before the load."""
@@ -292,8 +254,8 @@ class Reading[D: Driver](Logic[D]):
                     each.generation = b""
                 each.tags = recorded or ""
 
-    def _queued(self, requests: Sequence[Request]) -> Steps[dict[str, Any]]:
-        """Return the values of the last queued writes of these keys; None for a deletion.
+    def _take_queued(self, requests: Sequence[Request]) -> Steps[dict[str, Any]]:
+        """Give requests the value of their last queued write, and return these; None is deleted.
 
         The source does not have such a value yet, so the loader would return an older one. Also a
         reader without a lease must ask: a full server refuses the lease, but still has the queue.
@@ -302,7 +264,11 @@ class Reading[D: Driver](Logic[D]):
         if requests:
             with suppress(UnavailableError):  # ``drain`` removes what is loaded in the meantime
                 writes = yield from self._queue.latest([each.name for each in requests])
-        return {key: None if data is None else self._decode(data) for key, data in writes.items()}
+        values = {key: None if data is None else self._decode(data) for key, data in writes.items()}
+        for each in requests:
+            if each.name in values:
+                each.data = self._encode(values[each.name])
+        return values
 
     def _store(
         self, requests: Sequence[Request], lifetimes: Sequence[Lifetimes], cost: float
@@ -335,7 +301,11 @@ class Reading[D: Driver](Logic[D]):
         That is for when Redis is unavailable, or the awaited load has stored nothing. The outcome
         of a load in another process cannot be shared, and taking the lease in turn takes too long.
         """
-        own, name = request.own, (request.key, request.variant)
+        if (yield from self._take_queued([request])):
+            return
+        own = request.own
+        # With another client, two callers' keys can be equal here and differ in Redis.
+        name = request.key, request.variant if self._backend.is_plain else request.token
         while (shared := request.shared()) is None:
             earlier = request.outcome
             outcome = (earlier and earlier.successor) or self._local_loads.setdefault(name, own)
@@ -379,6 +349,10 @@ class Reading[D: Driver](Logic[D]):
         if not request.is_counted:
             request.is_counted = True
             self._stats.count(event)
+
+
+def _open(requests: Iterable[Request]) -> list[Request]:
+    return [each for each in requests if each.data is None]
 
 
 def _allows_stale(request: Request, error: Exception) -> bool:

@@ -4,12 +4,16 @@ import dataclasses
 import enum
 import itertools
 import os
-import time
 from contextvars import ContextVar
 
+from pyredis.caching import clock
 from pyredis.caching.policy import Policy, milliseconds
 
 _moments = itertools.count(1)  # orders events in this process, which a coarse clock cannot
+
+
+def new_token() -> str:
+    return os.urandom(16).hex()
 
 
 class Verdict(enum.Enum):
@@ -21,7 +25,7 @@ class Verdict(enum.Enum):
     LOAD = b"load"  # Load the value and store it: the reader has the lease.
     WAIT = b"wait"  # Read again later: another caller has the lease.
     PASS = b"pass"  # Load the value, or share a load in this process, but do not store it.
-    NESTED = b"nested"  # Only call the loader: the owner of the lease is waiting for this read.
+    NESTED = b"nested"  # Only call the loader: the owner of the lease may wait for this read.
 
 
 class Outcome:
@@ -44,6 +48,10 @@ class Outcome:
 callers = ContextVar("callers", default=frozenset[Outcome]())
 """The outcomes of the loads and writes that have called the running code."""
 
+BULK = "*"
+"""Begins the token of a bulk read. Its loader may need other keys before it gets to this one, and
+their loaders may need this one. So its lease is not renewed, and no loader waits for it."""
+
 Demands = tuple[str | int, ...]
 """What an entry must fulfill for a reader, as the last arguments of a script: its variant, its
 greatest age in milliseconds or 0, and the tags that it must have. Empty if any entry will do."""
@@ -59,9 +67,9 @@ class Request:
     variant: str  # tells calls apart whose arguments are equal, but not the same
     demands: Demands
     own: Outcome  # of its own load
-    started: float = dataclasses.field(default_factory=lambda: time.monotonic())
+    started: float = dataclasses.field(default_factory=lambda: clock.now())
     began: int = dataclasses.field(default_factory=_moments.__next__)
-    token: str = dataclasses.field(default_factory=lambda: os.urandom(16).hex())
+    token: str = ""  # names it as the owner of a lease; without one, it only looks
     verdict: Verdict | None = None  # of its latest read
     data: bytes | None = None  # the value to return, once that is known
     fallback: bytes | None = None  # the value to return if the loader fails
@@ -70,10 +78,23 @@ class Request:
     generation: bytes = b""  # what it may store, once it has the lease
     tags: str = ""  # their versions before its load
     is_counted: bool = False
+    is_repeated: bool = False
+
+    def repeated(self) -> Request:
+        same = self.name, self.key, self.policy, self.variant, self.demands
+        return Request(*same, Outcome(self.variant), is_counted=True, is_repeated=True)
 
     @property
     def has_lease(self) -> bool:
         return self.verdict in (Verdict.LOAD, Verdict.REFRESH)
+
+    @property
+    def awaits_bulk(self) -> bool:
+        return self.awaited.startswith(BULK.encode())
+
+    @property
+    def waited(self) -> float:
+        return clock.now() - self.started
 
     def read_arguments(self) -> tuple[object, ...]:
         """Return the arguments of ``scripts.READ``."""

@@ -37,13 +37,9 @@ local now, now_us = time[1] * 1000 + math.floor(time[2] / 1000), time[1] * 10000
 
 
 class Script:
-    """Lua source, with the digest by which EVALSHA names it. It can use ``key`` and ``now``.
+    """Lua source, with the digest by which EVALSHA names it. It can use ``key`` and ``now``."""
 
-    A script that ``is_for_reads`` may use the connection of ``direct.py``, and never replies nil.
-    """
-
-    def __init__(self, *parts: str, is_for_reads: bool = False) -> None:
-        self.is_for_reads = is_for_reads
+    def __init__(self, *parts: str) -> None:
         self.source = "".join([_CLOCK, *parts])
         self.digest = hashlib.sha1(self.source.encode(), usedforsecurity=False).hexdigest()
 
@@ -75,8 +71,12 @@ local function take_lease(owner, generation, lease)
 end
 """
 
-# The reader's demands are the arguments from the second on; see ``request.Demands``.
-_ENTRY = """
+READ = Script(
+    """
+local caller, awaited, lease, head_start, while_revalidate, if_error = string.match(
+    ARGV[1], '(%S*) (%S*) (%S*) (%S*) (%S*) (%S*)')
+local value, left, tags, cost
+
 local function has_tags(recorded)
     local is_valid, versions = pcall(cjson.decode, recorded or '{}')
     for at = 4, #ARGV do
@@ -86,6 +86,7 @@ local function has_tags(recorded)
 end
 
 -- Returns the value, its remaining TTL, its tags and its cost, if it meets the reader's demands.
+-- These are the arguments from the second on; see ``request.Demands``.
 local function read(name)
     local created, value, fresh_until, tags, cost, variant, stored_at = unpack(redis.pcall('HMGET',
         name, 'cache_created', 'value', 'fresh_until', 'tags', 'cost', 'variant', 'stored_at'))
@@ -100,17 +101,20 @@ local function read(name)
     end
     return value, fresh_until - now, tags, cost
 end
-"""
 
-READ = Script(
-    _ENTRY,
-    """
-local caller, awaited, lease, head_start, while_revalidate, if_error = string.match(
-    ARGV[1], '(%S*) (%S*) (%S*) (%S*) (%S*) (%S*)')
-local value, left, tags, cost = read(key)
 local function reply(verdict, name)
     return table.concat({verdict, left, name or '', tags or ''}, ' ') .. '\\n' .. (value or '')
 end
+
+if caller == '' then
+    local replies = {}
+    for at, each in ipairs(KEYS) do
+        value, left, tags = read(each)
+        replies[at] = left > 0 and reply('hit') or 'pass 0  '
+    end
+    return replies
+end
+value, left, tags, cost = read(key)
 if left > 0 and left > cost * head_start then return reply('hit') end
 """,
     _OWN,
@@ -133,11 +137,10 @@ generation = generation or unique(caller)
 take_lease(caller, generation, tonumber(lease))
 return reply(usable and 'refresh' or 'load', generation)
 """,
-    is_for_reads=True,
 )
 """Decide what a caller does. The reply is one string, which a client parses fastest. Its first line
 has the verdict, the remaining TTL, the owner to wait for or the generation to load, and the tags.
-The value follows."""
+The value follows. A caller without a token takes no lease, and gets a reply for each key."""
 
 
 class Entry(NamedTuple):
@@ -155,20 +158,6 @@ def parse_read(reply: bytes) -> Entry:
     verdict, left_ms, name, tags = line.split(b" ", 3)
     return Entry(verdict, int(left_ms), name, tags, data)
 
-
-PEEK = Script(
-    _ENTRY,
-    """
-local found = {}
-for at, each in ipairs(KEYS) do
-    local value, left, tags = read(each)
-    found[at] = left > 0 and (tags or '') .. '\\n' .. value
-end
-return found
-""",
-    is_for_reads=True,
-)
-"""Return the tags and, from the second line on, the value of each key; nil if it is not fresh."""
 
 RENEW = Script(
     _OWN,
@@ -258,11 +247,17 @@ if redis.call('PTTL', key) < lifetime / 2 then  -- so most reads write nothing
 end
 return redis.call('HGET', key, 'version')
 """,
-    is_for_reads=True,
 )
 """Return the random version of a tag. One that was deleted, or evicted, gets the proposed one."""
 
-PROBE = Script("return 1")
+PROBE = Script("return key")
+"""Return the name that a key has in Redis, since a client may add a prefix."""
+
+SCAN = Script("""
+local pattern = string.gsub(ARGV[1], '[%*%?%[\\\\]', '\\\\%0') .. '*'
+return redis.call('SCAN', ARGV[2], 'MATCH', pattern, 'COUNT', 1000)
+""")
+"""Return a page of the keys with a prefix. In a script, no client changes these names."""
 
 DELETE_LOADED = Script(
     _OWN,

@@ -5,27 +5,34 @@ driver calls the function, awaits the result if necessary, and sends the result 
 exception back. So ``value = yield loader`` means ``loader()`` or ``await loader()``.
 """
 
+import abc
 import asyncio
 import contextvars
 import heapq
 import inspect
 import itertools
 import logging
+import os
 import queue
 import threading
-import time
 from collections.abc import Callable, Generator
 from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
+
+from pyredis.caching import clock
 
 type Steps[T] = Generator[Callable[[], Any], Any, T]
-
+type Origin = Callable[[Steps[Any]], Steps[Any]]
+"""Makes later steps reach the same server and keys as those of some caller."""
 
 log = logging.getLogger("pyredis.caching")
 
 POLL = 0.1  # seconds; the longest sleep
 _IDLE_S = 5  # seconds after which an unused thread ends
+_idle: list[queue.SimpleQueue[Any]] = []  # the inboxes of unused threads
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_idle.clear)
 
 
 class Interruption(BaseException):
@@ -92,41 +99,50 @@ class ThreadFuture:
 Call = ThreadFuture | asyncio.Future[Any]
 
 
-class Driver(Protocol):
+class Driver(abc.ABC):
     """The concurrency primitives that the caching code needs from threads or asyncio."""
 
+    def __init__(self) -> None:
+        self._background: set[Call] = set()  # an event loop keeps only weak references
+
+    @abc.abstractmethod
     def run(self, steps: Steps[Any]) -> Any:
         """Perform steps, and return their result."""
 
-    def sleep(self, seconds: float) -> Any:
-        """Pause the calling thread or task."""
-
-    def let_others_run(self) -> Any:
-        """Give background work a turn, if it gets none otherwise."""
-
+    @abc.abstractmethod
     def start(self, function: Callable[[], Any]) -> Call:
         """Call a function that may block, without waiting for it."""
 
+    @abc.abstractmethod
     def new_future(self) -> Call:
         """Return a future that is not done."""
 
+    @abc.abstractmethod
     def wait(self, call: Any, seconds: float | None) -> Any:
         """Pause until a future is done, but no longer than ``seconds``, if given."""
 
+    def sleep(self, seconds: float) -> Any:
+        return self.wait(self.new_future(), seconds)
+
     def spawn(self, steps: Steps[None]) -> None:
         """Run steps in the background."""
+        self._background -= {each for each in self._background.copy() if each.done()}
+        self._background.add(self.start(partial(self.run, steps)))
 
-    def join(self) -> Any:
+    def join(self) -> Steps[None]:
         """Wait until all background work has ended."""
+        while running := [each for each in self._background.copy() if not each.done()]:
+            yield partial(self.wait, running[0], None)
+
+    def within(self, context: contextvars.Context, steps: Steps[Any]) -> Steps[Any]:
+        """Return the result of steps that see the variables of a context."""
+        call = context.copy().run(self.start, partial(self.run, steps))
+        yield partial(self.wait, call, None)
+        return call.result()
 
 
-class ThreadDriver:
+class ThreadDriver(Driver):
     """Runs steps in the calling thread, and background work in daemon threads."""
-
-    def __init__(self) -> None:
-        self._threads: set[threading.Thread] = set()
-        self._idle: list[queue.SimpleQueue[Any]] = []  # the inboxes of the threads of ``start``
-        self._lock = threading.Lock()
 
     def run[T](self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Callable[[], Any]] = steps.send
@@ -157,17 +173,11 @@ class ThreadDriver:
                 resume = steps.throw
                 outcome = _catchable(error)
 
-    def sleep(self, seconds: float) -> None:
-        threading.Event().wait(seconds)
-
-    def let_others_run(self) -> None:
-        pass  # the interpreter switches between threads by itself
-
     def start(self, function: Callable[[], Any]) -> Call:
         # Not a ThreadPoolExecutor: a program could not exit while one of its threads hangs.
         call = ThreadFuture()
         try:
-            inbox = self._idle.pop()
+            inbox = _idle.pop()
         except IndexError:
             inbox = queue.SimpleQueue()
             threading.Thread(target=self._serve, args=(inbox,), daemon=True).start()
@@ -180,14 +190,14 @@ class ThreadDriver:
                 call, context, function = inbox.get(timeout=_IDLE_S)
             except queue.Empty:
                 with suppress(ValueError):  # ``start`` has just taken the inbox
-                    return self._idle.remove(inbox)
+                    return _idle.remove(inbox)
                 continue
             result = error = None
             try:
                 result = context.run(function)
             except BaseException as raised:
                 error = raised
-            self._idle.append(inbox)  # first, so that the caller's next command finds this thread
+            _idle.append(inbox)  # first, so that the caller's next command finds this thread
             call.set_result(result, error)
 
     def new_future(self) -> Call:
@@ -196,23 +206,9 @@ class ThreadDriver:
     def wait(self, call: ThreadFuture, seconds: float | None) -> None:
         call.wait(seconds)
 
-    def spawn(self, steps: Steps[None]) -> None:
-        context = contextvars.copy_context()  # as for a task
-        thread = threading.Thread(target=context.run, args=(self.run, steps), daemon=True)
-        with self._lock:
-            thread.start()
-            self._threads = {thread, *(each for each in self._threads if each.is_alive())}
 
-    def join(self) -> None:
-        while running := [each for each in self._threads if each.is_alive()]:
-            running[0].join()
-
-
-class TaskDriver:
+class TaskDriver(Driver):
     """Runs steps in the calling task, and background work in new tasks."""
-
-    def __init__(self) -> None:
-        self._tasks: set[asyncio.Task[None]] = set()
 
     async def run[T](self, steps: Steps[T]) -> T:
         resume: Callable[[Any], Callable[[], Any]] = steps.send
@@ -229,15 +225,11 @@ class TaskDriver:
                 outcome = step()
                 if inspect.isawaitable(outcome):
                     outcome = await outcome
+                while inspect.iscoroutine(outcome):  # the function has left out an ``await``
+                    outcome = await outcome
             except BaseException as error:
                 resume = steps.throw
                 outcome = _catchable(error)
-
-    async def sleep(self, seconds: float) -> None:
-        await asyncio.sleep(seconds)
-
-    async def let_others_run(self) -> None:
-        await asyncio.sleep(0)
 
     def start(self, function: Callable[[], Any]) -> Call:
         call: asyncio.Future[Any] = asyncio.ensure_future(function())
@@ -249,16 +241,8 @@ class TaskDriver:
         return asyncio.get_running_loop().create_future()
 
     async def wait(self, call: asyncio.Future[Any], seconds: float | None) -> None:
-        await asyncio.wait([call], timeout=seconds)
-
-    def spawn(self, steps: Steps[None]) -> None:
-        task = asyncio.create_task(self.run(steps))
-        self._tasks.add(task)  # the event loop keeps only a weak reference
-        task.add_done_callback(self._tasks.discard)
-
-    async def join(self) -> None:
-        while self._tasks:
-            await asyncio.wait(self._tasks)
+        # Without a timer if possible, since none ends under freezegun.
+        await (asyncio.sleep(0) if seconds == 0 else asyncio.wait([call], timeout=seconds))
 
 
 class _Entry(NamedTuple):
@@ -272,34 +256,46 @@ class _Entry(NamedTuple):
 class Scheduler:
     """Runs jobs at their times, one after the other, in a thread or task that ends when idle."""
 
-    def __init__(self, driver: Driver) -> None:
+    def __init__(self, driver: Driver, origin: Callable[[], Origin]) -> None:
         self._driver = driver
+        self._origin = origin
         self._jobs: list[_Entry] = []  # a heap
         self._numbers = itertools.count()
         self._lock = threading.Lock()
         self._alarm: Call | None = None  # ends the wait for the first job
         self._is_running = self._is_closed = False
+        self._skipped = clock.skipped
 
     def __len__(self) -> int:
         return len(self._jobs)
 
     def later(self, seconds: float, job: Callable[[], Steps[None]]) -> None:
-        """Run a job after ``seconds``."""
+        """Run a job after ``seconds``, on behalf of the present caller."""
+        origin, now = self._origin(), clock.now()
+        entry = _Entry(now + seconds, next(self._numbers), lambda: origin(job()))
         with self._lock:
-            if not self._is_closed:
-                heapq.heappush(
-                    self._jobs, _Entry(time.monotonic() + seconds, next(self._numbers), job)
-                )
-                if self._jobs[0].job is job:
-                    self._wake()
-        self.resume()
-
-    def resume(self) -> None:
-        """Have the jobs run, also those that were left when an event loop ended."""
-        with self._lock:
-            if self._jobs and not self._is_running:
+            if self._is_closed:
+                return
+            heapq.heappush(self._jobs, entry)
+            if self._jobs[0] is entry or self._jobs[0].due_at <= now:
+                self._wake()
+            if not self._is_running:  # also if its event loop has ended
                 self._driver.spawn(self._run())
                 self._is_running = True
+
+    def catch_up(self, seconds: float) -> Steps[None]:
+        """After a jump of the clock, wait up to ``seconds`` for the jobs that it has made due."""
+
+        def finish() -> Steps[None]:
+            yield partial(done.set_result, None)
+
+        if (self._jobs or self._is_running) and not self._is_closed:
+            clock.now()
+            if (skipped := clock.skipped) != self._skipped:
+                done = self._driver.new_future()
+                self.later(0, finish)
+                yield partial(self._driver.wait, done, seconds)
+                self._skipped = skipped
 
     def every(self, seconds: float, job: Callable[[], Steps[None]]) -> Callable[[], None]:
         """Run a job after each period of ``seconds``, until the returned function is called."""
@@ -335,7 +331,7 @@ class Scheduler:
                 if not self._jobs:
                     self._is_running = False
                     return
-                left = self._jobs[0].due_at - time.monotonic()
+                left = min(self._jobs[0].due_at - clock.now(), POLL)  # the clock may jump
                 job = heapq.heappop(self._jobs).job if left <= 0 else None
                 self._alarm = alarm = self._driver.new_future()
             try:

@@ -3,10 +3,11 @@
 One connection to each primary subscribes to changes of the cache's keys (CLIENT TRACKING in
 broadcast mode). Values are kept only while that connection works. redis-py's own client-side cache
 is not used, since it supports neither asyncio nor scripts.
+
+The rule for filling it: every fresh value without tags that a read gets from Redis is kept.
 """
 
 import threading
-import time
 from collections import OrderedDict
 from dataclasses import dataclass
 from functools import partial
@@ -14,8 +15,10 @@ from typing import Any
 
 from redis import exceptions
 
+from pyredis.caching import clock
 from pyredis.caching.backend import Backend
-from pyredis.caching.request import Demands
+from pyredis.caching.request import Demands, Verdict
+from pyredis.caching.scripts import Entry
 from pyredis.caching.steps import Driver, Steps, log
 
 _HEARTBEAT = 1.0
@@ -54,44 +57,52 @@ class LocalTier:
 
     def catch_up(self) -> Steps[None]:
         """Let invalidations in. A task whose reads all hit would never let the listener run."""
-        if self._subscribed:
-            yield self._driver.let_others_run
+        if self._size and not self._backend.is_plain:
+            self._size = 0
+            self.discard(None)
+            log.warning(
+                "The second tier is off: the client is a proxy or has its own execute_command, so "
+                "the cache cannot know which keys to watch."
+            )
+        if self._subscribed and self._backend.is_async:
+            yield partial(self._driver.sleep, 0)
 
     def get(self, key: bytes, demands: Demands) -> bytes | None:
         with self._lock:
             slot = self._slots.get(key)
-            if slot is None or slot.demands != demands or time.monotonic() >= slot.expires_at:
+            if slot is None or slot.demands != demands or clock.now() >= slot.expires_at:
                 return None
             self._slots.move_to_end(key)
             return slot.data
 
-    def reserve(self, key: bytes) -> Slot:
-        slot = Slot(time.monotonic())
-        if self._size:
-            node = self._backend.node_of(key)
-            with self._lock:
-                if node in self._subscribed:
-                    # Overlapping readers share a slot; otherwise a busy key would never get one.
-                    if (shared := self._slots.get(key)) and shared.data is None:
-                        slot = shared
-                    self._slots[key] = slot
-                    self._slots.move_to_end(key)
-                    if len(self._slots) > self._size:
-                        self._slots.popitem(last=False)
+    def reserve(self, key: bytes) -> Slot | None:
+        if not self._size:
+            return None
+        slot = Slot(clock.now())
+        node = self._backend.node_of(key)
+        with self._lock:
+            if node in self._subscribed:
+                # Overlapping readers share a slot; otherwise a busy key would never get one.
+                if (shared := self._slots.get(key)) and shared.data is None:
+                    slot = shared
+                self._slots[key] = slot
+                self._slots.move_to_end(key)
+                if len(self._slots) > self._size:
+                    self._slots.popitem(last=False)
         return slot
 
-    def fill(self, slot: Slot, data: bytes, fresh_for: float, demands: Demands) -> None:
+    def fill(self, slot: Slot | None, entry: Entry, demands: Demands) -> None:
         """Fill a reserved slot, and subscribe to invalidations from all primaries if needed."""
-        if not self._size:
+        if slot is None or entry.verdict != Verdict.HIT.value or entry.tags:
             return
         # After a redirection, the value came from another node than the client's slot map names.
         nodes = self._backend.primaries()
         with self._lock:
-            slot.data = data
+            slot.data = entry.data
             slot.demands = demands
-            slot.expires_at = slot.reserved_at + min(fresh_for, self._ttl)
+            slot.expires_at = slot.reserved_at + min(entry.left_ms / 1000, self._ttl)
             for node in nodes:
-                if not self._closed and time.monotonic() >= self._start_at.get(node, 0):
+                if not self._closed and clock.now() >= self._start_at.get(node, 0):
                     self._start_at[node] = float("inf")
                     self._driver.spawn(self._listen(node))
 
@@ -127,7 +138,7 @@ class LocalTier:
             with self._lock:
                 self._subscribed.pop(node, None)
                 self._slots.clear()  # invalidations may have been missed
-                self._start_at[node] = time.monotonic() + self._backend.retry_after
+                self._start_at[node] = clock.now() + self._backend.retry_after
         if connection is not None:
             yield connection.disconnect
 

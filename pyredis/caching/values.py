@@ -63,6 +63,7 @@ class Json:
 
     def __init__(self, classes: Iterable[type] = ()) -> None:
         self._classes = {_name_of(kind): kind for kind in classes}
+        self._decoder = json.JSONDecoder(object_hook=self._restore)
 
     def dumps(self, value: Any) -> str:
         """Return a value as JSON. Raises TypeError if it would not come back the same."""
@@ -70,7 +71,7 @@ class Json:
 
     def loads(self, data: bytes | str) -> Any:
         """Return the value that ``dumps`` was given. Raises an exception if a class has changed."""
-        return json.loads(data, object_hook=self._restore)
+        return self._decoder.decode(data if isinstance(data, str) else data.decode())
 
     def _plain(self, value: Any) -> Any:
         kind = type(value)  # a subclass may have more state, or other behavior
@@ -84,6 +85,9 @@ class Json:
             simplify, _ = _CONVERSIONS[kind]
             return {_TYPE: kind.__name__, "value": self._plain(simplify(value))}
         if (state := state_of(value)) is None:
+            fields = _field_names(kind)
+            if fields is not None and (extra := sorted(_attributes(value) - set(fields))):
+                raise TypeError(f"{kind.__qualname__}.{extra[0]} is set, but is not a field")
             raise TypeError(
                 f"a {kind.__qualname__} is neither plain data nor a dataclass, named tuple or "
                 "enum; convert it, or pass serializer= to the cache"
@@ -125,10 +129,13 @@ def state_of(value: Any) -> dict[str, Any] | None:
 def _holds_more(value: Any, fields: list[str]) -> bool:
     """Return whether an object has other attributes, or the content of a base such as dict."""
     bases = {each for each in type(value).__mro__ if each.__module__ == "builtins"}
+    return bool(_attributes(value) - set(fields) or bases - {object, tuple})
+
+
+def _attributes(value: Any) -> set[str]:
     state: Any = object.__getstate__(value)  # its __dict__, or a pair of that and its slots
     parts = state if isinstance(state, tuple) else (state,)
-    names = {name for part in parts for name in part or ()}
-    return bool(names - set(fields) or bases - {object, tuple})
+    return {name for part in parts for name in part or ()}
 
 
 def _field_names(kind: type) -> list[str] | None:

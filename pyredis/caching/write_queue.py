@@ -37,14 +37,12 @@ if policy and not string.find(info, '\\nmaxmemory:0\\r') then
     return 'has the maxmemory-policy ' .. policy .. '; choose a volatile one, or noeviction'
 end
 local _, online = string.gsub(info, 'state=online', '')
-if math.min(online, ARGV[1]) ~= tonumber(ARGV[2]) then return online end
 
-local sender, serial = 'sender:' .. ARGV[3], tonumber(ARGV[4])
+local sender, serial = 'sender:' .. ARGV[1], tonumber(ARGV[2])
 local known = redis.call('HGET', key, sender)
 local previous = known and tonumber(string.match(known, '%d+')) or 0
--- A repeated command writes this too, so that its WAIT has something to wait for.
-redis.call('HSET', key, sender, string.format('%.0f %.0f', math.max(serial, previous), now))
-if serial <= previous then return online end
+if serial <= previous then return {online, key} end
+redis.call('HSET', key, sender, string.format('%.0f %.0f', serial, now))
 if not known then  -- each new sender removes some that have been idle for a day
     local cursor, found = unpack(redis.call(
         'HSCAN', key, redis.call('HGET', key, 'cursor') or 0, 'MATCH', 'sender:*', 'COUNT', 100))
@@ -58,25 +56,30 @@ end
 local number = redis.call('HINCRBY', key, 'last', 1)
 -- Taken from the clock, so that tokens go on growing after the queue or its end was lost.
 local token = math.max(now_us, (redis.call('HGET', key, 'token') or 0) + 1)
-redis.call('HSET', key, 'key:' .. number, ARGV[5], 'latest:' .. ARGV[5], number,
+redis.call('HSET', key, 'key:' .. number, ARGV[3], 'latest:' .. ARGV[3], number,
     'token:' .. number, token, 'token', token)
-if ARGV[6] then redis.call('HSET', key, 'value:' .. number, ARGV[6]) end
-return online
+if ARGV[4] then redis.call('HSET', key, 'value:' .. number, ARGV[4]) end
+return {online, key}
 """)
-"""Return why the server must not be given a write, or else the number of its replicas. The write is
-queued only if the WAIT that follows asks for the right number."""
+"""Return why the server must not be given a write, or else the number of its replicas, and the
+name that the queue has behind the client."""
 
-LATEST = Script(
-    """
+TOUCH = Script("""
+local sender = 'sender:' .. ARGV[2]
+local known = redis.call('HGET', ARGV[1], sender)
+if not known or tonumber(string.match(known, '%d+')) < tonumber(ARGV[3]) then return false end
+return redis.call('HSET', ARGV[1], sender, known) + 1
+""")
+"""Return 1 if the server has a write, and write again, so that WAIT has something to wait for."""
+
+LATEST = Script("""
 local found = {}
 for at, name in ipairs(ARGV) do
     local number = redis.call('HGET', key, 'latest:' .. name)
     if number then table.insert(found, {at, redis.call('HGET', key, 'value:' .. number)}) end
 end
 return found
-""",
-    is_for_reads=True,
-)
+""")
 
 _TURN = """
 local worker, lease = ARGV[1], tonumber(ARGV[2])
@@ -134,7 +137,6 @@ class WriteQueue:
         self._backend = backend
         self._renewals = renewals
         self._key = key
-        self._replicas = 0  # that the server is expected to have
         self._idle_senders: list[tuple[str, int]] = []  # the ID and the last serial number
 
     def _run(self, script: Script, *arguments: object) -> Steps[Any]:
@@ -149,33 +151,17 @@ class WriteQueue:
             sender, serial = self._idle_senders.pop()
         except IndexError:
             sender, serial = uuid.uuid4().hex, 0
-        write = [sender, serial + 1, key.encode(), *([] if data is None else [data])]
+        serial += 1
         try:
-            yield from self._enqueue(write, replicas)
+            values = [] if data is None else [data]
+            reply = yield from self._run(ENQUEUE, sender, serial, key.encode(), *values)
+            if not isinstance(reply, list):
+                raise EvictableQueueError(f"Queued writes could be lost: Redis {reply.decode()}.")
+            online, name = reply
+            if needed := min(replicas, online):
+                yield from self._backend.replicate(TOUCH, self._key, [name, sender, serial], needed)
         finally:
-            self._idle_senders.append((sender, serial + 1))
-
-    def _enqueue(self, write: Sequence[object], replicas: int) -> Steps[None]:
-        # A cluster's pipeline follows no redirection, so a plain command finds the node first.
-        online = 0 if self._backend.is_cluster else self._replicas
-        while True:
-            needed = min(replicas, online)
-            arguments = [replicas, needed, *write]
-            if needed:
-                online, confirmed = yield from self._backend.replicate(
-                    ENQUEUE, self._key, arguments, needed
-                )
-            else:
-                online = yield from self._run(ENQUEUE, *arguments)
-                confirmed = 0
-            if not isinstance(online, int):
-                reason = online.decode() if isinstance(online, bytes) else online
-                raise EvictableQueueError(f"Queued writes could be lost: Redis {reason}.")
-            self._replicas = online
-            if needed == min(replicas, online):
-                break
-        if confirmed < needed:
-            raise UnavailableError(f"{confirmed} of {needed} replicas have confirmed the write.")
+            self._idle_senders.append((sender, serial))
 
     def latest(self, keys: Sequence[str]) -> Steps[dict[str, bytes | None]]:
         """Return the data of the last queued write of each key with one; None for a deletion."""

@@ -13,7 +13,7 @@ from pyredis.caching import scripts
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.logic import Logic
 from pyredis.caching.policy import Options, check_number, check_writer, milliseconds, override
-from pyredis.caching.request import Request
+from pyredis.caching.request import Request, new_token
 from pyredis.caching.steps import FAILURES, Driver, Steps
 
 Writer = Callable[[str, Any], Any]
@@ -52,7 +52,8 @@ class Writing[D: Driver](Logic[D]):
         self, key: str, value: Any, write: Callable[[bytes], Steps[None]] | None, options: Options
     ) -> Steps[bool]:
         """Remove a key's value, pass the new data to ``write``, if given, and then cache it."""
-        request = self._request(key, options)
+        (request,) = self._requests([key], options)
+        request.token = new_token()
         data = self._encode(value)
         lifetimes = request.policy.lifetimes_ms(value)
         reply = None

@@ -146,16 +146,17 @@ class MovableClock:
                     now_s = mocked_s
         now_us = int(now_s * 1e6 + 0.5) + self.wall_offset_us
         if self._is_idle and self._lead_us is not None:
-            return min(now_us, self.monotonic_ns() // 1000 + self._lead_us)
+            return min(now_us, (real_ns() + self.monotonic_offset_ns) // 1000 + self._lead_us)
         return now_us
 
     def note_activity(self) -> None:
-        """Note how far the wall clock is ahead of the monotonic one, with a second to spare."""
+        """Accept the wall clock as it is now: note how far it is ahead of the monotonic one."""
+        self._is_idle = False
         if not self.is_private:
-            self._lead_us = self.now_us() - self.monotonic_ns() // 1000 + 1_000_000
+            self._lead_us = self.now_us() - (real_ns() + self.monotonic_offset_ns) // 1000
 
     def while_idle(self, function: Callable[[], object]) -> None:
-        """Call ``function``, and hide from it any jump of the wall clock since the last activity.
+        """Call ``function``, and hide a jump of the wall clock from it until the next activity.
 
         A test can thus patch in a later time without losing keys, if it sends no command meanwhile.
         """
@@ -180,6 +181,7 @@ class MovableClock:
         elif duration_ms:
             _PROCESS_CLOCK.move(self, timedelta(milliseconds=duration_ms))
         self.monotonic_offset_ns += duration_ms * 1_000_000
+        self.note_activity()
 
     def rewind(self) -> None:
         """Return the wall clock to real time, unless another open server has moved it, too."""

@@ -18,6 +18,7 @@ import gc
 import selectors
 from _queue import SimpleQueue
 from _ssl import SSLWantReadError, SSLWantWriteError
+from functools import partial
 from os import chmod, unlink
 from time import sleep
 from typing import TYPE_CHECKING, Any, Final, Literal, cast
@@ -184,8 +185,7 @@ class Listener:
                     return
                 self._wakes_ms = 0
                 if events:
-                    self._serve(events)
-                    runtime.clock.note_activity()
+                    runtime.clock.while_idle(partial(self._serve, events))
                 if not events or not (idle_s := runtime.idle_s()):
                     runtime.clock.while_idle(runtime.poll)
                     idle_s = runtime.idle_s()

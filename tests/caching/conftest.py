@@ -8,8 +8,7 @@ from functools import partial
 
 import pytest
 
-from pyredis.caching import AsyncCache, Cache, backend, logic, policy, reading, steps, tier
-from pyredis.caching import request as requests
+from pyredis.caching import AsyncCache, Cache, backend, steps
 from tests.caching.doubles import NOW_MS, Clock, ManualDriver
 
 
@@ -18,8 +17,8 @@ def end_background_jobs(monkeypatch):
     """Keep a cache that a test has not closed from sending commands during later tests."""
     schedulers, create = [], steps.Scheduler.__init__
 
-    def register(scheduler, driver):
-        create(scheduler, driver)
+    def register(scheduler, driver, origin):
+        create(scheduler, driver, origin)
         if not isinstance(driver, steps.TaskDriver):  # those end with their event loop
             schedulers.append(scheduler)
 
@@ -33,8 +32,8 @@ def end_background_jobs(monkeypatch):
 def clock(monkeypatch):
     """The monotonic clock of the library, which moves only when the test changes ``now``."""
     clock = Clock()
-    for module in (backend, logic, policy, reading, requests, steps, tier):
-        monkeypatch.setattr(module, "time", clock)
+    monkeypatch.setattr("pyredis.caching.clock.now", clock.monotonic)
+    monkeypatch.setattr(backend, "time", clock)
     return clock
 
 

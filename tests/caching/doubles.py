@@ -57,17 +57,20 @@ class ManualDriver(ThreadDriver):
             self.run(self._until_idle(steps))
 
     def _until_idle(self, steps):
-        outcome = None
+        resume, outcome = steps.send, None
         while True:
             try:
-                step = steps.send(outcome)
+                step = resume(outcome)
             except StopIteration:
                 return
             is_alarm = step.func == self.wait and steps.gi_yieldfrom is None
             if is_alarm and step.args[1] and not step.args[0].done():
                 return
-            outcome = yield step
+            try:
+                resume, outcome = steps.send, (yield step)
+            except Exception as error:
+                resume, outcome = steps.throw, error
 
     def join(self):
         while self.background:
-            self.run(self.background.pop(0))
+            yield from self.background.pop(0)

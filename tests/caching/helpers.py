@@ -1,9 +1,16 @@
 """Loaders, waits and assertions that the caching tests share."""
 
 import itertools
+from contextlib import contextmanager
+from datetime import UTC, datetime
+
+import freezegun
+import time_machine
 
 from pyredis.caching import UnavailableError
 from pyredis.local import wait_until
+
+WAYS = ["advance", "time-machine", "freezegun"]  # to move time
 
 
 def counter():
@@ -38,7 +45,7 @@ def after_script(client, script, action):
     def intercept(*command, **options):
         reply = execute(*command, **options)
         if command[1] in (script.digest, script.source):
-            client.execute_command = execute
+            del client.execute_command
             action(command)
         return reply
 
@@ -52,3 +59,18 @@ def is_refused(change, *arguments):
     except UnavailableError:
         return True
     return False
+
+
+@contextmanager
+def moved_time(way, server, year):
+    """Yield a function that lets seconds pass. Afterwards the time is real again."""
+    start = datetime(year, 1, 1, tzinfo=UTC)
+    if way == "advance":
+        yield server.time.advance
+        server.time.rewind()
+    elif way == "time-machine":
+        with time_machine.travel(start, tick=False) as traveller:
+            yield traveller.shift
+    else:
+        with freezegun.freeze_time(start, ignore=["_pytest.timing"]) as clock:
+            yield clock.tick

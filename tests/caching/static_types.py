@@ -32,3 +32,45 @@ async def with_asyncio(cache: AsyncCache) -> None:
     assert_type(await cache.get("stock", lambda: stock("tea")), int)
     assert_type(await stock("tea"), int)
     await stock(1)  # type: ignore[arg-type]
+    assert_type(await stock.invalidate("tea"), bool)
+    stock.invalidate("tea")  # type: ignore[unused-coroutine]
+    stock.clear()  # type: ignore[unused-coroutine]
+
+
+def methods(cache: Cache, async_cache: AsyncCache) -> None:
+    class Shop:
+        @cached(cache)
+        def price(self, product: str) -> int:
+            return 3
+
+        @cached(async_cache)
+        async def stock(self, product: str) -> int:
+            return 7
+
+        @staticmethod
+        @cached(cache)
+        def tax(country: str) -> float:
+            return 0.2
+
+        @classmethod
+        @cached(cache)
+        def named(cls, name: str) -> str:
+            return name
+
+    class Branch(Shop):
+        @cached(cache)
+        def price(self, product: str) -> int:
+            return super().price(product)
+
+    shop = Shop()
+    assert_type(shop.price("tea"), int)
+    assert_type(Shop.price(shop, product="tea"), int)
+    assert_type(shop.price.invalidate(product="tea"), bool)
+    assert_type(Shop.tax("de"), float)
+    assert_type(shop.tax("de"), float)
+    assert_type(Shop.named("corner"), str)
+    assert_type(shop.named("corner"), str)
+    shop.price(1)  # type: ignore[arg-type]
+    shop.price.invalidate()  # type: ignore[call-arg]
+    shop.stock("tea")  # type: ignore[unused-coroutine]
+    shop.stock.invalidate("tea")  # type: ignore[unused-coroutine]

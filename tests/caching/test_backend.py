@@ -7,13 +7,17 @@ import pytest
 import redis.asyncio
 from redis import exceptions
 
-from pyredis.caching import UnavailableError
+from pyredis.caching import UnavailableError, backend
 from pyredis.caching.backend import Backend
 from pyredis.caching.scripts import DELETE, PROBE
 from tests.caching.doubles import ManualDriver
 
-KNOCK = 0.1  # seconds; after a timeout, a new connection may show its cause
 DOWN = exceptions.ConnectionError("down")
+
+
+@pytest.fixture(autouse=True)
+def plain_double(monkeypatch):
+    monkeypatch.setattr("pyredis.caching.backend._CLIENTS", (ClusterClient, *backend._CLIENTS))
 
 
 class ClusterClient:
@@ -44,15 +48,13 @@ def attempt(clock):
     A probe that is due by then runs first, and gets the reply ``probe``.
     """
     client, driver = ClusterClient(), ManualDriver(clock)
-    backend = Backend(client, driver, timeout=1, retry_after=2)
+    tested = Backend(client, driver, timeout=1, retry_after=2)
 
     def attempt(now, *replies, key=b"a", probe=None):
-        client.replies = [probe]
-        driver.advance(now - clock.now)
-        assert (client.replies == []) == (probe is not None)
-        client.replies = list(replies)
+        clock.now = now
+        client.replies = [*replies] if probe is None else [probe, *replies]
         try:
-            return driver.run(backend.run(DELETE, [key]))
+            return driver.run(tested.run(DELETE, [key]))
         except UnavailableError as error:
             return str(error).removeprefix("Redis is unavailable: ")
 
@@ -64,6 +66,17 @@ def test_failed_node_is_skipped_until_a_probe_has_reached_it(attempt):
     assert attempt(1.999, "up", key=b"b") == attempt(1.999, "up", key=b"uncovered") == "up"
     assert attempt(2, "up", probe=DOWN) == attempt(3.999, "up") == "down"
     assert attempt(4, "up", probe=1) == attempt(100, "up") == "up"
+
+
+def test_unanswered_probes_become_rarer(clock):
+    client, driver, probes = ClusterClient(), ManualDriver(clock), []
+    tested = Backend(client, driver, timeout=1, retry_after=1)
+    client.replies = [DOWN]
+    driver.run(tested.run_each(DELETE, [([b"a"], ())]))
+    driver.start, driver.wait = lambda _: probes.append(clock.now) or Future(), lambda *_: None
+    for clock.now in range(80):
+        driver.run(tested.probe(b"a"))
+    assert probes == [1, 2, 4, 7, 11, 16, 22, 29, 37, 46, 56, 66, 76]
 
 
 @pytest.mark.parametrize(
@@ -102,20 +115,20 @@ def test_full_pool_is_waited_for_unless_it_stays_silent(attempt, clock, full):
 )
 def test_command_is_waited_for_while_its_node_replies_to_others(clock, other, until, waited):
     client, driver = ClusterClient(), ManualDriver(clock)
-    backend = Backend(client, driver, timeout=1, retry_after=2)
+    tested = Backend(client, driver, timeout=1, retry_after=2)
     client.replies = ["up"] * 200
 
     def wait(call, seconds):
         del driver.start
         clock.now += seconds
         if clock.now < until:
-            driver.run(backend.run(DELETE, [other]))
+            driver.run(tested.run(DELETE, [other]))
         driver.start = lambda command: Future()
 
     driver.start, driver.wait = lambda command: Future(), wait
     with pytest.raises(UnavailableError, match="no reply"):
-        driver.run(backend.run(DELETE, [b"a"]))
-    assert clock.now == pytest.approx(waited + KNOCK, abs=0.2)
+        driver.run(tested.run(DELETE, [b"a"]))
+    assert clock.now == pytest.approx(waited, abs=0.2)
 
 
 def silent(clock, client, on_slice=lambda: None):
@@ -127,9 +140,8 @@ def silent(clock, client, on_slice=lambda: None):
         return calls[-1]
 
     def wait(call, seconds):
-        if call is calls[0]:  # not the quick check that follows it
-            clock.now += seconds
-            on_slice()
+        clock.now += seconds
+        on_slice()
 
     driver.start, driver.wait = start, wait
     with pytest.raises(UnavailableError, match="no reply"):
@@ -220,9 +232,9 @@ def test_new_connection_has_the_login_and_tls_of_the_client_but_not_its_format()
 
 def test_each_primary_of_a_cluster_gets_its_own_connection(pyredis_cluster):
     ports = {f"{node.host}:{node.port}": node.port for node in pyredis_cluster.primaries}
-    backend = Backend(pyredis_cluster.client(), None, 1, 1)
-    assert {name: backend.new_connection(name, 1).port for name in backend.primaries()} == ports
-    assert ports[backend.node_of(b"k")] == pyredis_cluster.primary_of("k").port
+    tested = Backend(pyredis_cluster.client(), None, 1, 1)
+    assert {name: tested.new_connection(name, 1).port for name in tested.primaries()} == ports
+    assert ports[tested.node_of(b"k")] == pyredis_cluster.primary_of("k").port
 
 
 def test_connection_that_another_caller_has_closed_is_told_from_a_fault_of_the_program(attempt):

@@ -24,6 +24,7 @@ from pyredis.caching import (
     cached,
 )
 from pyredis.caching.reading import Reading
+from pyredis.caching.scripts import Entry
 from tests.caching.helpers import (
     assert_second_tier_follows,
     broken,
@@ -224,14 +225,14 @@ def test_close_applies_a_pending_invalidation(server, new_cache):
 def test_second_tier_with_overlapping_reads(server):
     with Cache(server.client(), local_size=10) as cache:
         eventually(lambda: cache.get("other", lambda: 1) and cache.stats["local_hits"])
-        tier = cache._tier
+        tier, hit = cache._tier, Entry(b"hit", 100_000, b"", b"", b"1")
         first, _second = tier.reserve(b"k"), tier.reserve(b"k")
-        tier.fill(first, b"1", 100, ())
+        tier.fill(first, hit, ())
         assert tier.get(b"k", ()) == b"1"
         overtaken = tier.reserve(b"k")
         tier.discard([b"k"])
         tier.reserve(b"k")
-        tier.fill(overtaken, b"1", 100, ())
+        tier.fill(overtaken, hit, ())
         assert tier.get(b"k", ()) is None
 
 

@@ -59,7 +59,7 @@ def test_deferred_invalidations_are_limited(pyredis_server, monkeypatch, caplog)
         for key in "abcd":
             cache.set(key, "old")
         pyredis_server.faults.fail_next("LOADING Redis is loading", command="EVALSHA")
-        monkeypatch.setattr(cache._backend, "retry_now", lambda key: ())  # so the outage lasts
+        monkeypatch.setattr(cache._backend, "probe", lambda key, **_: ())  # so the outage lasts
         assert all(is_refused(cache.invalidate, key) for key in "abacd")
     assert sorted(client.keys()) == [b"cache:a", b"cache:b"]
     assert caplog.text.count("The oldest") == 1

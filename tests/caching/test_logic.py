@@ -145,15 +145,6 @@ def test_value_that_cannot_be_stored_is_returned_and_its_lease_released(server, 
     assert cache.get("k", lambda: "second") == "second"
 
 
-def test_only_a_hit_enters_the_second_tier_and_only_for_its_ttl(server, manual):
-    (cache, _), filled = manual(stale_while_revalidate=9), []
-    cache._tier.fill = lambda slot, *arguments: filled.append(arguments)
-    for seconds in (0, 98.5, 1.5):  # load, hit, refresh
-        server.time.advance(seconds=seconds)
-        cache.get("k", counter())
-    assert filled == [(b"1", 1.5, ())]
-
-
 def test_own_changes_leave_the_second_tier_at_once(manual):
     (cache, _), discarded = manual(), []
     cache._tier.discard = discarded.extend

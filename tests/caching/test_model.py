@@ -94,7 +94,7 @@ class Model:
 
     def run_background(self):
         for _, driver in self.processes:
-            thread = threading.Thread(target=driver.join)
+            thread = threading.Thread(target=driver.run, args=[driver.join()])
             thread.start()
             thread.join()
 

@@ -384,7 +384,7 @@ def test_value_whose_own_end_has_passed_is_not_cached(server):
 
 
 def test_background_jobs_go_on_in_the_next_event_loop():
-    scheduler = Scheduler(TaskDriver())
+    scheduler = Scheduler(TaskDriver(), lambda: lambda steps: steps)
 
     async def main():
         done = asyncio.Event()

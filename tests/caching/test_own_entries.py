@@ -10,7 +10,7 @@ import redis
 
 from pyredis.caching import AsyncCache, Cache, cached
 from pyredis.local import LocalServer
-from tests.caching.helpers import broken, counter
+from tests.caching.helpers import broken, counter, eventually
 
 FOREIGN = {
     "string": ("SET", "v"),
@@ -44,17 +44,22 @@ def test_a_key_of_the_application_is_neither_read_nor_changed(manual, stored, ca
 @pytest.mark.slow
 @pytest.mark.parametrize("password", [None, "wrong"])
 def test_a_refused_login_is_named_although_the_client_retries(password, caplog):
+    def is_named():
+        return any(each.startswith("Redis refuses the login: ") for each in caplog.messages)
+
     async def with_asyncio(port):
         client = redis.asyncio.Redis(port=port, password=password)
-        async with client, AsyncCache(client) as cache:
-            assert await asyncio.gather(*(cache.get(key, lambda: 1) for key in "ab")) == [1, 1]
+        async with client, AsyncCache(client) as cache, asyncio.timeout(30):
+            while await cache.get("k", lambda: asyncio.sleep(0.05, 1)) and not is_named():
+                pass
 
     with LocalServer("--requirepass", "secret") as server:
         with Cache(redis.Redis(port=server.port, password=password)) as cache:
             assert cache.get("k", lambda: 1) == 1
+            assert "login" in caplog.messages[0]
+            eventually(lambda: cache.get("k", lambda: 1) and is_named())
+        caplog.clear()
         asyncio.run(with_asyncio(server.port))
-    assert len(caplog.messages) >= 2
-    assert all(each.startswith("Redis refuses the login: ") for each in caplog.messages)
 
 
 def test_an_invalidation_does_not_wait_for_the_probe(manual, stopped_server, stored):

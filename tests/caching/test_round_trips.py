@@ -46,7 +46,7 @@ def test_many_misses_take_a_few_round_trips(request, new_cache, sends, kind):
         assert len(sends) <= most
     sends.clear()
     cache.clear()
-    assert len(sends) <= nodes + 2  # with a probe, whose script the node does not know yet
+    assert len(sends) <= (3 if kind == "cluster" else 2) * nodes + 2  # the scans, and a probe
     assert cache.get_many(KEYS) == {}
 
 

@@ -3,11 +3,16 @@
 import pytest
 from redis import exceptions
 
+from pyredis.caching.scripts import Entry
 from pyredis.caching.tier import LocalTier
 from tests.caching.doubles import ManualDriver
 
 SILENCE = exceptions.TimeoutError("silence")
 BROKEN = exceptions.ConnectionError("broken")
+
+
+def hit(seconds):
+    return Entry(b"hit", seconds * 1000, b"", b"", b"v")
 
 
 class Rig:
@@ -47,7 +52,7 @@ class Rig:
     def read(self, keys, fresh_for=100):
         """Do what a cache does when Redis answers with a hit."""
         for key in keys:
-            self.tier.fill(self.tier.reserve(key), b"v", fresh_for, ())
+            self.tier.fill(self.tier.reserve(key), hit(fresh_for), ())
 
     def held(self):
         return "".join(key for key in "abc" if self.tier.get(key, ()))
@@ -92,6 +97,12 @@ def test_values_are_kept_only_after_the_subscription_has_begun(clock):
     assert (rig.held(), rig.driver.background) == ("b", [])
 
 
+@pytest.mark.parametrize("other", [{"verdict": b"stale"}, {"verdict": b"refresh"}, {"tags": b"{}"}])
+def test_only_a_hit_without_tags_is_kept(rig, other):
+    rig.tier.fill(rig.tier.reserve("a"), hit(100)._replace(**other), ())
+    assert rig.held() == ""
+
+
 def test_tier_without_a_size_does_not_subscribe(clock):
     rig = Rig(clock, size=0)
     rig.read("a")
@@ -102,7 +113,7 @@ def test_tier_without_a_size_does_not_subscribe(clock):
 def test_value_outlives_neither_its_own_ttl_nor_that_of_the_tier(rig, clock, fresh_for, lifetime):
     slot = rig.tier.reserve("a")
     clock.now = 1  # the time that the reply took counts
-    rig.tier.fill(slot, b"v", fresh_for, ())
+    rig.tier.fill(slot, hit(fresh_for), ())
     clock.now = lifetime - 0.001
     assert rig.held() == "a"
     clock.now = lifetime

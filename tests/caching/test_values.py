@@ -94,7 +94,9 @@ def test_value_that_would_change_is_refused():
     extended.other = slotted.other = 2
     with_more_state = extended, slotted, Items(1), collections.OrderedDict(), collections.Counter()
     for value in (*with_more_state, [object()]):
-        with pytest.raises(TypeError, match="neither plain data nor"):
+        with pytest.raises(
+            TypeError, match=r"neither plain data nor|\.other is set, but is not a field"
+        ):
             values.dumps(value)
 
 

@@ -20,6 +20,7 @@ from pyredis import caching, local, testing
 from pyredis.caching.decorator import CachedFunction
 from pyredis.protocol.client.blocking import ClientError, TransportError
 from pyredis.testing import plugin
+from tests.support import ROOT
 from tests.support.exceptions import Callee, CallGraph, constructor_of, method_of, modules_of
 
 CREATED_BY_THE_PACKAGE = {"Fault", "Faults", "GroupNode", "SlotMove", "Time"}
@@ -138,6 +139,12 @@ def test_arguments_units_and_errors_are_documented(package: ModuleType) -> None:
 @pytest.mark.parametrize("name", [name for name in vars(plugin) if name.startswith("pyredis_")])
 def test_a_fixture_documents_its_errors(name: str) -> None:
     assert section(inspect.getdoc(getattr(plugin, name)), "Raises")
+
+
+@pytest.mark.parametrize("package", [caching, local, testing], ids=lambda each: each.__name__)
+def test_the_page_of_the_api_has_each_name(package: ModuleType) -> None:
+    page = (ROOT / "docs/api.md").read_text("utf-8")
+    assert [name for name in package.__all__ if f"`{name}`" not in page] == []
 
 
 class Neglected:

@@ -191,3 +191,12 @@ def test_a_slot_move_can_be_finished_after_a_failover(side: str) -> None:
         assert getattr(move, side) is new
         assert cluster.primary_of("{user}") is move.target
         assert cluster.client().mget("{user}a", "{user}b") == [b"1", b"2"]
+
+
+def test_a_client_asks_for_the_slots_as_rarely_as_with_redis_unless_time_is_skipped() -> None:
+    with Cluster() as cluster:
+        assert cluster.client().nodes_manager._topology_refresh_min_interval is None
+        client = cluster.client(topology_refresh_min_interval=3600)
+        assert not client.nodes_manager._refresh_due()
+        cluster.time.advance(1)
+        assert client.nodes_manager._refresh_due()

@@ -83,6 +83,32 @@ def test_a_visit_to_the_future_without_a_command_expires_nothing() -> None:
         assert client.get("key") == b"1"
 
 
+@pytest.mark.parametrize("seconds", [0.9, 3600])
+def test_a_jump_right_after_a_reply_or_a_disconnection_is_not_seen(seconds: float) -> None:
+    with Server() as server, time_machine.travel(START, tick=False):
+        client, other = server.client(), server.client()
+        other.ping()
+        client.set("key", 1, px=800)
+        with time_machine.travel(START + timedelta(seconds=seconds), tick=False):
+            other.close()
+            while len(server._node.channels) > 1:
+                time.sleep(0.001)
+        assert client.get("key") == b"1"
+
+
+@freezers
+def test_keys_expire_actively_after_a_jump_back(freeze: Freezer) -> None:
+    with Server(hz=1) as server:
+        client = server.client()
+        client.ping()
+        with freeze() as tick:
+            client.set("key", 1, ex=60)
+            client.hset("hash", "field", 1)
+            client.hexpire("hash", 60, "field")
+            tick(3600)
+            assert (client.hlen("hash"), client.dbsize()) == (0, 0)
+
+
 def test_the_server_takes_no_value_from_the_list_of_a_mock() -> None:
     with Server() as server, mock.patch("time.time", side_effect=[1, 2]):
         client = FakeRedis(server=server)

@@ -12,7 +12,7 @@ from pyredis.cluster.model.slots import SLOTS, of, slot_of
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.config import decode, encode
-from pyredis.testing.connections import client_parameters, unbind_locks
+from pyredis.testing.connections import unbind_locks
 from pyredis.testing.directives import settings_of
 from pyredis.testing.errors import UsageError, require
 from pyredis.testing.groups.group import (
@@ -390,12 +390,16 @@ class Cluster(InProcessGroup):
         """Complete the options of a cluster client, which passes some on to other classes."""
         options = self._nodes[0]._client_options([library.RedisCluster, *passed_to], options)
         startup_nodes = [library.ClusterNode(node.host, node.port) for node in self._nodes]
-        defaults: dict[str, Any] = {"startup_nodes": startup_nodes}
-        # Since 8.2, redis-py asks for the slots at most once in a real second. That second is over
-        # after a real failover, but not after one whose time the cluster has skipped.
-        if "topology_refresh_min_interval" in client_parameters(library.RedisCluster):
-            defaults["topology_refresh_min_interval"] = 0
-        return defaults | options
+        return {"startup_nodes": startup_nodes} | options
+
+    def _notice_skipped_time(self) -> None:
+        # Since 8.2, redis-py asks for the slots at most once in a second, which it measures on a
+        # clock that the cluster cannot move.
+        for client in [*self._clients, *self._async_clients]:
+            nodes = getattr(client, "nodes_manager", None)
+            if nodes is not None and hasattr(nodes, "_topology_refresh_min_interval"):
+                nodes._topology_refresh_min_interval = 0
+                nodes._refresh_due_at = None
 
     # The state of the cluster
 

@@ -265,6 +265,9 @@ class InProcessGroup(Closing):
     def _form(self) -> None:
         """Connect the new nodes to each other, unless their configuration does that."""
 
+    def _notice_skipped_time(self) -> None:
+        """Tell the group's clients that the clock has moved by more than real time."""
+
     def _failure_timeout_ms(self) -> int:
         """Return the time after which the group considers a silent node failed."""
         raise NotImplementedError

@@ -74,6 +74,8 @@ class GroupRuntime(Runtime):
         """Take a step of at most ``STEP_MS``. Call this inside ``moving``."""
         self._fire_isolations()
         self.clock.advance(duration_ms)
+        if duration_ms and not self.clock.is_private:
+            self.group._notice_skipped_time()
         self.poll()
 
     def step_at_speed(self) -> float:
