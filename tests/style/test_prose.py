@@ -44,6 +44,7 @@ FOREIGN_TEXTS = {
     "pyredis/caching/backend.py:_is_pool_full",  # redis-py
     "pyredis/course/exercises/batch.py:_FOREIGN_CHARACTER",  # Python's compiler
     "pyredis/course/exercises/clients/library.py:_is_missing_loop",  # asyncio
+    "pyredis/local/foreign.py:_redis_version",  # redis-server --version
     "pyredis/modules/json/text.py:_syntax_problem",  # json
     "pyredis/lab/scenario/conditions.py:_require_cluster_event",  # Redis' log
     "pyredis/tools/up/snapshots.py:_REPORT",  # Redis' log
@@ -75,6 +76,8 @@ GRAMMARS = {
 """Regular expressions whose words are the keywords of a language or a format."""
 KEYWORDS = {
     "no one",
+    "cluster-enabled yes",
+    "tls-cluster yes",
     "time of ",
     "sentinel leader-epoch",
     "sentinel config-epoch",

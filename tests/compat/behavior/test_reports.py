@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from compat import omissions
+from compat.environments import reference_release
 from compat.omissions import MISSING_FIELDS
 from compat.wire import ReplyError, WireClient
 from pyredis import local
@@ -85,7 +86,9 @@ def shape(reply: Any) -> Any:
 
 def introspect(stack: ExitStack, program: local.Program) -> dict[str, Any]:
     """Return the form of the reports of a primary with an AOF, and of its replica."""
-    options = "--repl-diskless-sync-delay", "0"
+    options = ["--repl-diskless-sync-delay", "0"]
+    if program == local.PYREDIS:
+        options += ["--announced-version", reference_release().name]
     primary = connect(stack, program, *options, "--appendonly", "yes")
     replica = connect(stack, program, "--replicaof", "127.0.0.1", str(local.free_port()))
     found = {"replica without a link": info_fields(replica)}
