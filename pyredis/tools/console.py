@@ -4,6 +4,9 @@ Results go to standard output, so they can be piped. Progress goes to standard e
 that is a terminal.
 """
 
+# Python 3.15 imports these on first use. Most tools start without them.
+__lazy_modules__ = ["shutil", "tempfile", "pyredis.protocol.client.blocking"]
+
 import argparse
 import contextlib
 import os
@@ -111,6 +114,10 @@ def format_table(rows: Sequence[Sequence[str]], align: str) -> str:
 
 class Arguments(argparse.ArgumentParser):
     """An argument parser that exits with status 1 on a usage error, as Redis' tools do."""
+
+    def __init__(self, *arguments: Any, **options: Any) -> None:
+        options.setdefault("suggest_on_error", True)
+        super().__init__(*arguments, **options)
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """Parse as usual, but let a value such as a password begin with a hyphen."""

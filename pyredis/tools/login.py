@@ -10,6 +10,9 @@ Without a name, it is that group's primary, or else 127.0.0.1:6379. For a node o
 group supplies the password and the certificate authority, unless the user gives others.
 """
 
+# Python 3.15 imports these on first use. Most command lines need neither.
+__lazy_modules__ = ["shlex", "urllib.parse"]
+
 import argparse
 import contextlib
 import os

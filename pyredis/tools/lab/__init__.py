@@ -72,6 +72,7 @@ def _parser(program: str, wanted: str = "") -> argparse.ArgumentParser:
         description="Run replication and failover scenarios under injected faults.",
         epilog=_EPILOG.format(program=program, reference=SHIPPED.parent / "README.md"),
         formatter_class=argparse.RawDescriptionHelpFormatter,
+        suggest_on_error=True,
     )
     commands = parser.add_subparsers(required=True, metavar="command")
     for module in _MODULES:

@@ -12,6 +12,9 @@ It has the most used options of redis-cli, and the same output: at a terminal wi
 in a pipe without.
 """
 
+# Python 3.15 imports these on first use. A single command needs none of them.
+__lazy_modules__ = ["urllib.parse", "pyredis.base.system.text", "pyredis.tools.redis_cli"]
+
 import argparse
 import itertools
 import os
