@@ -4,6 +4,7 @@ Every format that a user writes is read through this module. A file that is too 
 another encoding, raises OSError like any other that cannot be read, with the cause in ``strerror``.
 """
 
+import codecs
 import errno
 import glob
 import io
@@ -25,10 +26,8 @@ def open_text(
 
     By default, a password or a value keeps its bytes: ``as_bytes`` restores them. Raises OSError.
     """
-    from json import detect_encoding  # A server without files starts sooner without it.
-
     buffered = io.BufferedReader(cast(io.RawIOBase, file)) if isinstance(file, io.BytesIO) else file
-    encoding = detect_encoding(cast(io.BufferedReader, buffered).peek(4))
+    encoding = _encoding_of(cast(io.BufferedReader, buffered).peek(4))
     text = io.TextIOWrapper(buffered, encoding, errors, newline)
     try:
         yield text
@@ -36,6 +35,19 @@ def open_text(
         raise OSError(errno.EILSEQ, _wrong_encoding(error)) from error
     finally:
         text.detach()  # The stream belongs to the caller.
+
+
+def _encoding_of(start: bytes) -> str:
+    """Return the encoding of a text that begins with these bytes."""
+    if start.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
+        return "utf-32"
+    if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "utf-16"
+    if start[1:4:2] == b"\0\0":  # two ASCII characters, without a BOM
+        return "utf-16-le"
+    if start[0:4:2] == b"\0\0":
+        return "utf-16-be"
+    return "utf-8-sig" if start.startswith(codecs.BOM_UTF8) else "utf-8"
 
 
 def read_text(

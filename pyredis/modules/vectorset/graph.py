@@ -15,7 +15,7 @@ other by ID, because values must not contain reference cycles.
 from collections.abc import Callable
 from functools import lru_cache
 from hashlib import shake_128
-from heapq import heappop, heappush
+from heapq import heappop, heappop_max, heappush, heappush_max
 from math import inf
 from typing import Final
 
@@ -161,9 +161,9 @@ class Graph:
         """Return up to ``beam`` nodes of a layer, nearest first (algorithm 2 of the paper)."""
         reached = set(starts)
         frontier = sorted([(distances[uid], uid) for uid in distances.measure(starts)])[:beam]
-        # heapq has only min-heaps, so negated distances put the farthest node at the root.
-        best = sorted([(-distance, uid) for distance, uid in frontier])
-        limit = -best[0][0] if len(best) == beam else inf  # a node must be nearer to get in
+        # A max-heap, with the farthest node at the root. Among equals, the oldest counts as that.
+        best = sorted([(distance, -uid) for distance, uid in frontier], reverse=True)
+        limit = best[0][0] if len(best) == beam else inf  # a node must be nearer to get in
         knows_all = len(distances) == len(self.nodes)
         for _ in range(4 * _BEAM):  # rarely reached, except in a graph from a hostile payload
             if not frontier or frontier[0][0] > limit:
@@ -173,12 +173,12 @@ class Graph:
                 if uid not in reached and (distance := distances[uid]) < limit:
                     reached.add(uid)
                     heappush(frontier, (distance, uid))
-                    heappush(best, (-distance, uid))
+                    heappush_max(best, (distance, -uid))
                     if len(best) > beam:
-                        heappop(best)
+                        heappop_max(best)
                     if len(best) == beam:
-                        limit = -best[0][0]
-        return [uid for _, uid in sorted(best, reverse=True)]
+                        limit = best[0][0]
+        return [-negated for _, negated in sorted(best)]
 
     def _attach(self, uid: int, nearest: list[int], layer: int, distances: _Distances) -> None:
         """Link a new node to the nearest ones, until half of its capacity is used."""
