@@ -118,6 +118,8 @@ class Changes:
                 return not isinstance((yield from self._delete([key]))[0], UnavailableError)
         except UnavailableError:
             return False
+        except Exception:  # Another attempt would fail too, and with it each read of this key.
+            log.exception("The client has failed in the background, so %r may be outdated.", key)
         return True
 
     def catch_up(self, key: bytes) -> Steps[bool]:

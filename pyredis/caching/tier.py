@@ -18,7 +18,7 @@ from redis import exceptions
 from pyredis.caching import clock
 from pyredis.caching.backend import Backend
 from pyredis.caching.request import Demands, Verdict
-from pyredis.caching.scripts import Entry
+from pyredis.caching.scripts import PROBE, Entry
 from pyredis.caching.steps import Driver, Steps, log
 
 _HEARTBEAT = 1.0
@@ -147,6 +147,8 @@ class LocalTier:
             yield partial(connection.send_command, *command)
             return (yield connection.read_response)
 
+        if (yield from self._backend.run(PROBE, [self._prefix])) != self._prefix:
+            raise ValueError("the client's connections change the names of keys")
         yield connection.connect
         own_id = yield from call("CLIENT", "ID")
         yield from call(

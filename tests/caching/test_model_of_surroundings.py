@@ -150,6 +150,18 @@ def test_a_failed_invalidation_is_repeated_for_its_own_tenant(pyredis_server, ki
             eventually(lambda: other.get("k") is None)
 
 
+def test_a_client_that_fails_in_the_background_fails_no_read(pyredis_server, caplog):
+    model = Tenants("prefix by thread", pyredis_server, None)
+    client = model.client()
+    client.tenant = lambda: model.local.tenant
+    with Cache(client) as cache:
+        pyredis_server.faults.fail_next("ERR failure", command="EVALSHA")
+        with pytest.raises(UnavailableError):
+            cache.invalidate("k")
+        assert cache.get("k", lambda: 1) == 1
+    assert "may be outdated" in caplog.text
+
+
 @pytest.mark.sample(3)
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("seed", range(6))

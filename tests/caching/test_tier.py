@@ -19,6 +19,7 @@ class Rig:
     """A tier of two values that live for 10 seconds. It is also the backend and the connection."""
 
     retry_after = 2
+    key_prefix = b""
 
     def __init__(self, clock, size=2):
         self.driver = ManualDriver(clock)
@@ -27,6 +28,9 @@ class Rig:
 
     def node_of(self, key):
         return self.nodes[0]
+
+    def run(self, script, keys):
+        return (yield lambda: self.key_prefix + keys[0])
 
     def primaries(self):
         return self.nodes
@@ -101,6 +105,15 @@ def test_values_are_kept_only_after_the_subscription_has_begun(clock):
 def test_only_a_hit_without_tags_is_kept(rig, other):
     rig.tier.fill(rig.tier.reserve("a"), hit(100)._replace(**other), ())
     assert rig.held() == ""
+
+
+def test_tier_stays_off_if_keys_have_other_names_in_redis(clock, caplog):
+    rig = Rig(clock)
+    rig.key_prefix = b"deployment/"
+    rig.read("a")
+    rig.subscribe()
+    rig.read("a")
+    assert (rig.held(), "change the names of keys" in caplog.text) == ("", True)
 
 
 def test_tier_without_a_size_does_not_subscribe(clock):

@@ -90,6 +90,7 @@ def test_nothing_is_imported_until_a_fixture_is_used(run_pytest: RunPytest) -> N
         def test_modules():
             ours = {name for name in sys.modules if name.startswith(("pyredis", "redis", "lupa"))}
             light = {"pyredis", "pyredis.base", "pyredis.base.version", "pyredis.testing"}
+            light |= {"pyredis.base.system", "pyredis.base.system.shortage"}
             names = "current", "errors", "originals", "session", "session.environment", "timeline"
             small = [f"pyredis.testing.{name}" for name in names]
             assert ours - light == {PLUGIN, "pyredis.base.starting", *small}
