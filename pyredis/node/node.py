@@ -268,6 +268,7 @@ class DataNode(Node):
     def dismantle(self) -> None:
         """Also break the cycles between each component and its own parts."""
         self.scripting.dismantle()
+        del self.evictor.on_checked
         primary = self.replication.primary
         for part in (self.saver, self.loader, self.aof, self.scripting, self.replication, primary):
             vars(part).clear()
