@@ -6,6 +6,8 @@ import pytest
 
 from pyredis.local import NodeSpec
 from pyredis.local.foreign import bus_options
+from pyredis.local.layout import PYREDIS, STAND_IN
+from pyredis.testbed.probes.hub import probed
 
 WAIVER = ("--cluster-bus-port-protected-mode", "no")
 
@@ -27,3 +29,11 @@ def test_the_protection_is_waived_only_where_redis_would_not_start(
     program = sys.executable, "-S", "-c", f"print({banner!r})"
     assert bus_options(NodeSpec(program, 1, directives=("cluster-enabled yes", line))) == expected
     assert bus_options(NodeSpec(program, 1, directives=(line,))) == ()
+
+
+@pytest.mark.parametrize("program", [PYREDIS, STAND_IN, probed("node-1")])
+def test_pyredis_is_not_started_to_ask_for_its_version(
+    program: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("pyredis.local.foreign._redis_version", pytest.fail)
+    assert bus_options(NodeSpec(program, 1, directives=("cluster-enabled yes",))) == ()
