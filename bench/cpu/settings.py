@@ -46,6 +46,7 @@ _ALL: Final = (
     Setting("password", "requirepass", "", [("AUTH", "secret")], password="secret"),
     Setting("unix", "a Unix socket", unix=True),
     Setting("tls", "TLS", tls=True),
+    Setting("default", "the default persistence", "--save 3600 1"),  # pyredis writes a journal
     Setting("aof", "AOF", _AOF),
     Setting("replica", "a replica", replica=True),
     Setting("maxmemory", "maxmemory", _LRU),

@@ -63,10 +63,15 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
         "a list of {}",
         _list,
         _ELEMENTS,
-        ["LRANGE a HALF HALF+9", "LPOS a none", "LREM a 0 none", "SORT a", "DUMP a"],
+        ["LPOS a none", "LREM a 0 none", "SORT a", "DUMP a"],
     ),
     ("a hash of {}", _hash, _ELEMENTS, ["HGETALL a", "MEMORY USAGE a SAMPLES 0"]),
-    ("sets of {}", _sets, _ELEMENTS, ["SINTER a b", "SUNIONSTORE c a b"]),
+    (
+        "sets of {}",
+        _sets,
+        _ELEMENTS,
+        ["SINTER a b", "SUNIONSTORE c a b", "SUNIONCARD 2 a b", "SDIFFCARD 2 a b"],
+    ),
     ("a sorted set of {}", _sorted_set, _ELEMENTS, ["ZRANGEBYSCORE a 0 1", "ZUNIONSTORE c 2 a a"]),
     (
         "a stream of {}",
@@ -85,14 +90,12 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
         _BYTES,
         ["BITCOUNT a", "BITOP XOR c a b", "BITPOS zeros 1", "SETBIT a HALF 1", "GET a"],
     ),
-    ("3 counters of {}", _counters, (100, 20_000), ["PFCOUNT a b c", "PFMERGE d a b c"]),
     ("{} keys", _keys, _ELEMENTS, ["KEYS m0*"]),
 ]
 
 
 def _repeat(setup: Setup, command: str, run: Run, size: int) -> Cost:
-    half = {"HALF": size // 2 or 1, "HALF+9": size // 2 + 9}
-    request = [half.get(word, word) for word in command.split()]
+    request = [size // 2 or 1 if word == "HALF" else word for word in command.split()]
     return run.commands([request], setup(run, size))
 
 
@@ -104,6 +107,54 @@ for _input, _setup, _sizes, _commands in _REPEATABLE:
             if word.isupper() and word not in ("GROUP", "HALF")
         )
         row(f"{_name}, {_input}", *_sizes)(partial(_repeat, _setup, _command))
+
+
+# The following requests are so short that a round trip for each would hide their own cost.
+
+
+@row("LRANGE of 10 in the middle, 100 times, a list of {}", *_ELEMENTS)
+def short_ranges(run: Run, size: int) -> Cost:
+    starts = [run.rng.randint(size // 4, 3 * size // 4) for _ in range(100)]
+    return run.commands([["LRANGE", "a", at, at + 9] for at in starts], _list(run, size))
+
+
+def _on_counters(command: str, run: Run, size: int) -> Cost:
+    return run.commands([command.split()] * 100, _counters(run, size))
+
+
+for _command in ("PFCOUNT a b c", "PFMERGE d a b c"):
+    _title = f"{_command.split()[0]}, 100 times, 3 counters of {{}}"
+    row(_title, 100, 20_000)(partial(_on_counters, _command))
+
+
+@row("SCAN of 10, 100 times, {} keys", *_ELEMENTS)
+def short_pages(run: Run, size: int) -> Cost:
+    def sender(server: Server) -> Sender:
+        cursors = [b"0"]
+        while (cursor := server.call("SCAN", cursors[-1])[0]) != b"0":
+            cursors.append(cursor)
+        later_half = cursors[len(cursors) // 2 :]  # The first pages build pyredis' index.
+        requests = [["SCAN", each] for each in run.rng.choices(later_half, k=100)]
+        return Sender(server, stack.enter_context(Clients(server.target, 1)), requests)
+
+    with run.servers(_keys(run, size)) as servers, ExitStack() as stack:
+        return run.best(*map(sender, servers))
+
+
+@row("LMOVEM of {} elements, 100 times", 1, 1000)
+def move_elements(run: Run, size: int) -> Cost:
+    there, back = (
+        ["LMOVEM", *keys, "LEFT", "RIGHT", "COUNT", size, "BULK"] for keys in ("ab", "ba")
+    )
+    return run.commands([there, back] * 50, _list(run, size))
+
+
+@row("SADDEX of {} members, 100 times", 1, 1000)
+def add_expiring_members(run: Run, size: int) -> Cost:
+    requests = [
+        ["SADDEX", "a", "EX", 1000, "MEMBERS", size, *names(run.rng, size)] for _ in range(100)
+    ]
+    return run.commands(requests, before=[["DEL", "a"]])
 
 
 @row("SCAN of {} keys, 100 at a time", *_ELEMENTS)

@@ -33,6 +33,10 @@ _DEPTH: Final = 100
 Commands = Iterable[Sequence[Any]]
 
 
+class PeerTooOld(Exception):
+    """The ``redis-server`` on the PATH lacks a command, so the row is left out."""
+
+
 class Cost(NamedTuple):
     """The CPU seconds of pyredis and of its peer for the same work."""
 
@@ -75,9 +79,14 @@ class Run:
             yield server
 
     def commands(self, timed: Commands, setup: Commands = (), before: Commands = ()) -> Cost:
-        """Return the servers' CPU time for ``timed``. Each repetition follows ``before``."""
+        """Return the servers' CPU time for ``timed``. Each repetition follows ``before``.
+
+        Raises PeerTooOld.
+        """
         timed, before = list(timed), list(before)
         with self.servers(setup) as servers, ExitStack() as stack:
+            if servers[1].call("COMMAND", "INFO", timed[0][0]) == [None]:
+                raise PeerTooOld(timed[0][0])
             ours, peer = (
                 Sender(server, stack.enter_context(Clients(server.target, 1)), timed, before)
                 for server in servers
@@ -178,7 +187,12 @@ def table(selected: Sequence[Case], seed: int, rounds: int) -> Table:
         started_s = time.monotonic()
         with pinned(cores()[0]), tempfile.TemporaryDirectory() as folder:
             gc.collect()  # so that no row pays for the garbage of another
-            ours, peer = function(Run(random.Random(f"{seed} {title}"), Path(folder), rounds), size)
+            run = Run(random.Random(f"{seed} {title}"), Path(folder), rounds)
+            try:
+                ours, peer = function(run, size)
+            except PeerTooOld as command:
+                print(f"left out, since Redis lacks {command}: {title}", file=sys.stderr)
+                continue
         figures = {"ours ms": ours * 1000, "peer ms": peer * 1000, "ratio": ours / peer}
         lines.append(Line(title, figures))
         print(f"{ours / peer:6.1f}  {title}, {time.monotonic() - started_s:.0f} s", file=sys.stderr)

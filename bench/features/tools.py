@@ -2,8 +2,10 @@
 
 import os
 import shutil
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import Final
 
 from bench.features.frame import PYREDIS, Cost, Run, row
@@ -105,6 +107,27 @@ def start_from_snapshot(run: Run, size: int) -> Cost:
 def start_from_append_only_file(run: Run, size: int) -> Cost:
     _append_only_file(run, size)
     return _start(run, "--appendonly", "yes")
+
+
+@row("start after a crash, from a journal of {} commands", *_KEYS, peer="Redis with an AOF")
+def start_from_journal(run: Run, size: int) -> Cost:
+    def crash(target: Target, *options: str) -> Callable[[], float]:
+        saved = run.folder / target.name
+        with run.server(target, commands, *options) as server:
+            server.kill()
+            shutil.copytree(server.folder, saved)
+        return partial(start, target, saved, *options)
+
+    def start(target: Target, saved: Path, *options: str) -> float:
+        folder = shutil.copytree(saved, mkdtemp(dir=run.folder), dirs_exist_ok=True)
+        with run.server(target, (), "--dir", folder, *options) as server:
+            spent_s = server.cpu_s()
+            if server.call("DBSIZE") != size:
+                raise RuntimeError(f"{target.name} has lost keys")
+            return spent_s
+
+    commands = list(mixed_keys(run.rng, size))
+    return run.best(crash(OURS, "--save", "3600 1"), crash(REDIS, "--appendonly", "yes"))
 
 
 @row("SAVE, {} keys", *_KEYS)
