@@ -109,6 +109,27 @@ def test_the_answers_in_a_lesson_are_judged_and_remembered(course: Open) -> None
     assert "Right predictions: 1 of 2." in page.inner_text(".end")
 
 
+@pytest.mark.parametrize("typed", ["2,5", "3 seconds", "2500 MS"])
+def test_a_prediction_is_submitted_only_when_it_has_been_read(course: Open, typed: str) -> None:
+    page = course("#lesson/quorum")
+    advance_to(page, "question")
+    position = page.inner_text(".count")
+    field = page.get_by_label("Your answer")
+    field.press("Enter")
+    for unclear, advice in (("about 3", "write a time"), ("2,500", "write 2500 or 2.5")):
+        field.press_sequentially(unclear)
+        field.press("Enter")
+        assert advice in page.inner_text(".unread .verdict")
+        page.get_by_label("Section").select_option("Recap")
+        assert wait_for_step(page) == "question"
+        assert page.inner_text(".count") == position
+        field.clear()
+    field.press_sequentially(typed)
+    page.reload()
+    assert field.input_value() == typed
+    assert watch(page).startswith("Right.")
+
+
 def test_a_task_unfolds_its_scenario_and_judges_each_attempt(course: Open) -> None:
     page = course("#lesson/consensus-costs")
     page.get_by_label("Section").select_option("Repair it")
@@ -118,9 +139,9 @@ def test_a_task_unfolds_its_scenario_and_judges_each_attempt(course: Open) -> No
     assert "raft 3" in page.inner_text(".lines")
     lines = page.get_by_label("Your lines")
     for typed, expected in (
-        ("kill n1", "must begin with"),
+        ("kill n1", "Not run: in this task a line must begin with"),
         ("at 8s switch n2", "Not yet:"),
-        ("at 2s switch n3", "Solved."),
+        ("At 2,5 S switch N3", "Solved."),
     ):
         click(page, "Hint")
         page.wait_for_selector("text=Which member has a majority nearby?")
@@ -129,7 +150,7 @@ def test_a_task_unfolds_its_scenario_and_judges_each_attempt(course: Open) -> No
         page.locator(".verdict", has_text=expected).wait_for()
     looks(page, "n3", "primary")
     page.reload()
-    assert lines.input_value() == "at 2s switch n3"
+    assert lines.input_value() == "At 2,5 S switch N3"
 
 
 def test_the_whole_viewer_opens_at_the_moment_of_a_caption_but_not_of_a_question(

@@ -4,12 +4,13 @@ import { control } from "../app/controls.js";
 import { fill, html } from "../dom.js";
 import { link, listing, prose, reveal, showCode, verdict } from "./parts.js";
 
-/** Return the fields of a prediction. An `answer` that `isFinal` cannot be changed. */
-export function answerForm({ choices, tolerance }, { answer, isFinal }, { onAnswer, onSubmit }) {
-  const oninput = ({ target }) => {
-    const isValid = target.value !== "" && target.validity.valid;
-    onAnswer(isValid ? Number(target.value) : undefined);
-  };
+/**
+ * Return the fields of a prediction. An `answer` that `isFinal` cannot be changed. `onAnswer` gets
+ * the index of a choice as `answer`, or a number as it was `typed`, which only Python reads.
+ */
+export function answerForm({ choices, tolerance }, saved, { onAnswer, onSubmit }) {
+  const { answer, typed, isFinal } = saved;
+  const oninput = ({ target }) => onAnswer({ answer: Number(target.value) });
   const choice = ({ text }, value) => {
     const checked = value === answer ? "" : undefined;
     return html(
@@ -19,11 +20,24 @@ export function answerForm({ choices, tolerance }, { answer, isFinal }, { onAnsw
       html("span", {}, prose(text)),
     );
   };
-  const field = { type: "number", min: 0, step: "any", value: answer, oninput };
+  const problem = html("div.unread", { id: "unread", role: "alert" });
+  // A field of the type "number" would drop the comma of "2,5", depending on the browser's language.
+  const field = html("input", {
+    inputmode: "decimal",
+    autocomplete: "off",
+    value: typed ?? answer,
+    "aria-label": "Your answer",
+    "aria-describedby": "unread",
+    placeholder: "number",
+    oninput: () => {
+      fill(problem);
+      onAnswer({ answer: undefined, typed: field.value.trim() || undefined });
+    },
+  });
   const number = html(
     "label.number",
     {},
-    html("input", { ...field, "aria-label": "Your answer", placeholder: "number" }),
+    field,
     tolerance > 0 && html("span.note", {}, `± ${tolerance} counts as right`),
   );
   const onkeydown = (event) => {
@@ -35,8 +49,14 @@ export function answerForm({ choices, tolerance }, { answer, isFinal }, { onAnsw
     "fieldset",
     { disabled: isFinal ? "" : undefined, onkeydown },
     html("legend.eyebrow", {}, "Your prediction"),
-    choices.length ? choices.map(choice) : number,
+    choices.length ? choices.map(choice) : [number, problem],
   );
+}
+
+/** Say in the form of a prediction why its number has not been submitted. */
+export function showUnread(form, problem) {
+  form.querySelector("input").focus();
+  reveal(fill(form.querySelector(".unread"), verdict("neutral", "Not submitted:", problem)));
 }
 
 /** Return the verdict on a prediction. That on a known mistake says why it is one. */
@@ -75,6 +95,7 @@ export function taskForm({ hint, solution }, scenario, draft, { jobs, signal, on
     const { is_solved: isSolved, problem, story } = await onTry(request, text);
     if (input.value !== text) tell(changed());
     else if (isSolved) tell(verdict("right", "Solved."), harms(story), oneSolution);
+    else if (!story) tell(verdict("neutral", "Not run:", problem));
     else tell(verdict("wrong", "Not yet:", problem), harms(story));
   };
   const run = () => jobs.run(status, attempt);
@@ -123,11 +144,10 @@ export function scenarioListing({ text, without }) {
   return listing([...lacking, ...text.trimEnd().split("\n")]);
 }
 
-/** List the outages, losses, cache statistics and broken guarantees of a run, if there was a run. */
+/** List the outages, losses and cache statistics of a run. */
 function harms(story) {
-  const isHarm = ({ kind }) =>
-    ["outage", "loss-total", "open", "cache", "broken-guarantee"].includes(kind);
-  const lines = story?.summary.filter(isHarm) ?? [];
+  const isHarm = ({ kind }) => ["outage", "loss-total", "open", "cache"].includes(kind);
+  const lines = story.summary.filter(isHarm);
   const items = lines.map((line) => html("li", {}, line.text));
   return html("ul.harms", {}, items);
 }

@@ -10,6 +10,7 @@ import {
   judgment,
   reading,
   scenarioListing,
+  showUnread,
   taskForm,
 } from "./activities.js";
 import { decidingCode } from "./excerpt.js";
@@ -18,6 +19,8 @@ import { Figure } from "./figure.js";
 import { link, prose, showDialog, verdict } from "./parts.js";
 import { load, save, update } from "./progress.js";
 import { stepsOf } from "./steps.js";
+
+const SCROLLING = { ArrowUp: -48, ArrowDown: 48 }; // in pixels
 
 export class DocumentPage {
   /** `page` has `backend`, `jobs`, `screen`, `edits`, `footer`, and `restart()` to build it again. */
@@ -104,8 +107,15 @@ export class DocumentPage {
     if (event.target.closest("input, textarea, select, dialog, .extras")) return;
     if (event.key === "ArrowRight") this.#advance();
     else if (event.key === "ArrowLeft") this.#go(this.index - 1);
+    else if (event.key in SCROLLING && event.target.closest("nav")) this.#scroll(event.key);
     else return;
     event.preventDefault();
+  }
+
+  /** A browser scrolls only what has the focus, which stays on the buttons below the step. */
+  #scroll(key) {
+    const overflows = (element) => element.scrollHeight > element.clientHeight;
+    [this.slide, this.notes].find(overflows)?.scrollBy(0, SCROLLING[key]);
   }
 
   /** Go to the next step, but never past a caption that has not appeared yet. */
@@ -114,8 +124,34 @@ export class DocumentPage {
     else if (this.slide.ariaBusy !== "true") this.#go(this.index + 1);
   }
 
+  /** Going on makes an answer final. So a number must have been read before that. */
   #go(index) {
     if (!this.steps[index]) return;
+    const { answer, typed } = this.state[this.#step.block] ?? {};
+    const isUnread = this.#step.type === "question" && typed && answer === undefined;
+    if (isUnread && index > this.index && !this.#isRevealed()) this.#read(typed, index);
+    else this.#turnTo(index);
+  }
+
+  /** Submit the number that has been typed, and go to this step; or else say what is wrong. */
+  async #read(typed, index) {
+    const step = this.#step;
+    const { block } = step;
+    const { kind, number } = this.item;
+    const request = { type: "read", kind, number, block, text: typed };
+    this.slide.ariaBusy = true;
+    const failure = ({ message }) => ({ problem: message });
+    const { answer, problem } = await this.page.backend.request(request).catch(failure);
+    if (step !== this.#step || this.listening.signal.aborted) return;
+    this.slide.ariaBusy = false;
+    this.#updateControls();
+    if (this.state[block]?.typed !== typed) return;
+    if (problem) return showUnread(this.notes, problem);
+    if (!this.#isRevealed()) this.#record(block, { answer });
+    this.#turnTo(index);
+  }
+
+  #turnTo(index) {
     this.index = index;
     update(this.item, { step: index, seen: this.#seen });
     this.page.jobs.cancel();
@@ -147,11 +183,16 @@ export class DocumentPage {
     return this.#seen.some((index) => index > this.index && this.steps[index]?.runs.includes(run));
   }
 
+  #isAnswered(block) {
+    const { answer, typed } = this.state[block] ?? {};
+    return (answer ?? typed) !== undefined;
+  }
+
   #updateControls() {
     const { type, block, section, runs } = this.#step;
-    const { answer, isSolved } = this.state[block] ?? {};
+    const { isSolved } = this.state[block] ?? {};
     const isAsking = type === "question" && !this.#isRevealed();
-    const isSkipping = (isAsking && answer === undefined) || (type === "task" && !isSolved);
+    const isSkipping = (isAsking && !this.#isAnswered(block)) || (type === "task" && !isSolved);
     fill(this.next, isSkipping ? "Skip" : "Next").classList.toggle("main", !isSkipping);
     this.back.ariaDisabled = this.index === 0;
     this.next.ariaDisabled = this.index === this.steps.length - 1;
@@ -292,14 +333,15 @@ export class DocumentPage {
   }
 
   #question(block) {
-    const saved = { answer: this.state[block]?.answer, isFinal: this.#isRevealed() };
+    const saved = { ...this.state[block], isFinal: this.#isRevealed() };
     return answerForm(this.item.blocks[block], saved, {
       // Another tab may have shown the result meanwhile.
       onAnswer: (answer) =>
         this.#isRevealed()
           ? this.#show()
-          : this.#record(block, { answer, verdict: undefined, trace: undefined }),
-      onSubmit: () => this.#advance(),
+          : this.#record(block, { ...answer, verdict: undefined, trace: undefined }),
+      // Enter in an empty form is a slip. Only the button skips a question.
+      onSubmit: () => this.#isAnswered(block) && this.#advance(),
     });
   }
 

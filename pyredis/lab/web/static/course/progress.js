@@ -4,16 +4,32 @@
 // the steps that were `seen`, and the answer to each block, by the block's index.
 
 import { store } from "../app/store.js";
+import { stepsOf } from "./steps.js";
 
 const key = ({ kind, name }) => `pyredis-course/${kind}/${name}`;
 
-// Answers are stored by the index of their block, so they are dropped if the blocks change.
+// Answers are stored by the index of their block, so they hold only up to the first changed block.
 const shape = ({ blocks = [] }) => blocks.map((block) => block.type[0]).join("");
 
 /** Return the state of an item, as any tab has last changed it. */
 export function load(item) {
-  const { shape: saved, ...state } = store.get(key(item)) ?? {};
-  return saved === shape(item) ? state : {};
+  const { shape: saved = "", ...state } = store.get(key(item)) ?? {};
+  if (saved === shape(item)) return state;
+  const changed = [...shape(item)].findIndex((type, index) => type !== saved[index]);
+  if (changed === 0 || !item.blocks) return {};
+  return upTo(changed < 0 ? item.blocks.length : changed, item, state);
+}
+
+/** Return the part of a state that is about the blocks before the index `end`. */
+function upTo(end, item, { step, seen, before, isDone, ...answers }) {
+  const last = stepsOf(item).findLastIndex(({ block }) => block < end);
+  return {
+    ...Object.fromEntries(Object.entries(answers).filter(([block]) => Number(block) < end)),
+    isDone,
+    step: step && Math.max(0, Math.min(step, last)),
+    seen: seen?.filter((index) => index <= last),
+    before: before && upTo(end, item, before),
+  };
 }
 
 /** Replace the state of an item. */
@@ -35,5 +51,5 @@ export function watch(item, onChange, signal) {
 export function status(item) {
   const { isDone, seen, before, ...rest } = load(item);
   if (isDone) return "done";
-  return Object.keys(rest).length > 0 ? "begun" : "";
+  return Object.values(rest).some((value) => value !== undefined) ? "begun" : "";
 }
