@@ -21,6 +21,7 @@ from pyredis.lab.scenario.tokenizer import NUMBER
 from pyredis.lab.scenario.vocabulary import OPERATORS, Operator
 from pyredis.lab.story.format import Outage, State, Story
 from pyredis.lab.story.queries import is_raft_member, states_at
+from pyredis.lab.world.world import US_PER_S
 
 type Frame = dict[str, object]
 
@@ -32,6 +33,7 @@ _CLIENT_KEYS: Final = ("acked", "waits", "holds_lock", "operation", "executions"
 _KEYS: Final = (*State.__annotations__, *_NETWORK_KEYS, *_SERVER_KEYS, *_CLIENT_KEYS)
 _REPLY_PREFIX: Final = "reply."
 _CULPRITS: Final = "history.culprits"
+_TIME: Final = "time"  # in seconds
 
 
 class Check(TypedDict):
@@ -70,7 +72,7 @@ def for_each_node(word: str) -> list[str]:
 
 
 def _is_about_node(fact: str) -> bool:
-    return fact != _CULPRITS and not fact.startswith(_REPLY_PREFIX)
+    return fact not in (_CULPRITS, _TIME) and not fact.startswith(_REPLY_PREFIX)
 
 
 def _validate_fact(name: str) -> None:
@@ -124,7 +126,7 @@ def frame_at(story: Story, time_us: int) -> Frame:
     slow = network.get("slow", [])
     acknowledged = _acknowledged_writes(story, _last_sample_us(story, time_us))
     culprits = (bar for bar in _operations(story, time_us) if bar["marked"])
-    frame: Frame = {_CULPRITS: [bar["label"] for bar in culprits]}
+    frame: Frame = {_CULPRITS: [bar["label"] for bar in culprits], _TIME: time_us / US_PER_S}
     for node in story["nodes"]:
         name = node["name"]
         if node["type"] == "client":

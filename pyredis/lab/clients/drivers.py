@@ -62,13 +62,20 @@ class Driver(ABC):
     def _record_acknowledged(self) -> None:
         """Record the reply that acknowledges the latest write."""
         self._ledger.acknowledge(self._connection.position)
-        self.served.append(self._connection.position)
+        self._add_served()
         self._trace.add(self._world.now_us, "ack", self._load.name, self._ledger.latest)
 
     def _record_served(self) -> None:
         """Record the reply to an operation that has written nothing."""
-        self.served.append(self._connection.position)
+        self._add_served()
         self._trace.add(self._world.now_us, "served", self._load.name)
+
+    def _add_served(self) -> None:
+        position = self._connection.position
+        if self._world.now_us - position.time_us >= self._load.interval_us:
+            # The reply was on its way for so long that the client has had an outage until now.
+            position = position._replace(time_us=self._world.now_us)
+        self.served.append(position)
 
 
 class WriteDriver(Driver):
