@@ -58,6 +58,7 @@ FOREIGN_TEXTS = {
 GRAMMARS = {
     "pyredis/course/document.py:_HEADER",  # lessons
     "pyredis/course/experiments.py:_EVENT_CONDITION",  # lessons
+    "pyredis/course/sweep.py:_RANGE",  # lessons
     "pyredis/course/exercises/exports.py:_is_untouched",  # answer files
     "pyredis/course/exercises/typed.py:_STUDENT_LINE",  # answer files
     "pyredis/course/exercises/rules.py:Rule",  # Python

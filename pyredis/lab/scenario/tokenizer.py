@@ -144,8 +144,8 @@ class Words:
 
     def has_colon_next(self) -> bool:
         """Return whether a colon is in the next word, or directly follows it."""
-        word, following, *_ = (*self._words[self._at : self._at + 2], "", "")
-        return ":" in word or following.startswith(":")
+        following = "".join(self._words[self._at + 1 : self._at + 2])
+        return ":" in self.peek() or following.startswith(":")
 
     def split_arrows(self) -> None:
         """Turn each arrow among the unread words into the word ``->``."""
