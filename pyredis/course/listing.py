@@ -11,7 +11,7 @@ from pyredis.lab.checks.losses import seconds
 if TYPE_CHECKING:
     from pyredis.lab.story.format import Story
 
-_UNLISTED: Final = (".count", ".status", ".log", ".deadline.since", ".deadline.at")
+_UNLISTED: Final = ("time", ".count", ".status", ".log", ".deadline.since", ".deadline.at")
 """The endings of facts that follow from others, or that change with every heartbeat."""
 
 
