@@ -80,6 +80,9 @@ def docs_facts(reply: Any) -> dict[str, Any]:
     has = reference_release().has
     docs["history"] = [since for since, _ in docs.get("history", ()) if has(since.decode())]
     docs["arguments"] = _arguments(docs)
+    if name == "xreadgroup" and not has("8.10"):  # Redis dates CLAIM only from then on
+        docs["history"] = []
+        docs["arguments"] = [_without(each, ("since",)) for each in docs["arguments"]]
     docs["complexity"] = sorted(set(FORMULA.findall(docs.get("complexity", b""))))
     own = ("complexity",) if docs["group"] == b"array" else ()  # that of another data structure
     return _without(docs, ("summary", "subcommands", *own, *_NOT_COMPARED.get(name, ())))

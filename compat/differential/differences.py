@@ -54,6 +54,14 @@ def _embedded(argv: list[bytes], expected: Any, got: Any) -> bool:
     )
 
 
+def _template(argv: list[bytes], expected: Any, got: Any) -> bool:
+    return (
+        name(argv) == b"OBJECT ENCODING"
+        and expected in (b"template-listpack", b"template-array")
+        and got in (b"listpack", b"hashtable")
+    )
+
+
 def _vector_set_copy(argv: list[bytes], expected: Any, got: Any) -> bool:
     return name(argv) == b"COPY" and expected == ("-", b"ERR not supported for this module key")
 
@@ -364,6 +372,12 @@ ROWS: Final = (
         "Redis keeps the key and its expiry in one allocation with the value, which leaves less "
         "room; and it converts a quicklist back only when a single node is left",
         _embedded,
+    ),
+    Row(
+        ("HIMPORT SET",),
+        "encoding of an imported hash",
+        "Redis shares the names of its fields with other hashes",
+        _template,
     ),
     Row(
         ("COPY",),

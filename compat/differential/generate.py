@@ -200,6 +200,8 @@ class Generator:
             for group in focus
             if group in SETUP_COMMANDS and rng.random() < 0.7
         ]
+        if "hash" in focus and "HIMPORT" in in_reference():
+            steps += [Step(0, [[b"HIMPORT", b"PREPARE", b"one", *rng.sample(WORDS, 2)]])]
         for _ in range(rng.randint(*LENGTH)):
             if clients > 1 and rng.random() < 0.2:
                 client = rng.randrange(clients)
@@ -382,7 +384,7 @@ class Template:
             return _streams(self._key(), (*IDS, b"$", b">", b">", b">", b"0", b"0"))
         if argument.type == "block" and argument.token == "IDS":
             return self._counted(_one_of_two(EXISTING_IDS, IDS))
-        if argument.type == "block" and argument.token == "FIELDS":
+        if argument.type == "block" and argument.token in ("FIELDS", "MEMBERS"):
             return self._counted(self._once(argument.children[1]))
         if argument.type == "block":
             return _block(
@@ -423,7 +425,7 @@ class Template:
             pool = SORT_PATTERNS if self.name.startswith("SORT") else PATTERNS
             if self.group == "pubsub":
                 pool = PUBSUB_PATTERNS
-        elif name in ("min", "max"):
+        elif name in ("min", "max", "score-min", "score-max"):
             pool = LEX_BOUNDS if "LEX" in self.name else SCORE_BOUNDS
         elif name == "offset" and self.group not in ("string", "bitmap"):
             pool = SMALL

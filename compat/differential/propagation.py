@@ -15,7 +15,7 @@ from collections.abc import Collection
 from typing import Final, NamedTuple
 
 from compat.differential.sequences import Argv
-from compat.differential.undefined import SLACK_MS, name
+from compat.differential.undefined import SLACK_MS, name, same
 from compat.environments import reference_release
 from compat.replies import Incomplete, parse, parse_all
 from pyredis.protocol.client.blocking import Connection, Target
@@ -23,7 +23,14 @@ from pyredis.protocol.client.blocking import Connection, Target
 _LARGE: Final = 10**11
 _FRAME: Final = (b"MULTI", b"EXEC")
 _SELECT: Final = b"SELECT"
-_FIRST_OPTION: Final = {b"SET": 3, b"MSETEX": 2, b"HSETEX": 2, b"HPEXPIREAT": 3}
+_FIRST_OPTION: Final = {
+    b"SET": 3,
+    b"MSETEX": 2,
+    b"HSETEX": 2,
+    b"HPEXPIREAT": 3,
+    b"SADDEX": 2,
+    b"SPEXPIREAT": 3,
+}
 _WITH_VALUE: Final = b"EX PX EXAT PXAT IFEQ IFNE IFDEQ IFDNE".split()
 NO_DATABASE: Final = -1
 
@@ -112,9 +119,7 @@ def difference(
     missing = deque(map(_outcome, expected))
     for other in map(_outcome, got):
         one = missing[0] if missing else None
-        if one is not None and (
-            _as_hset(one) == other or _equivalent(one, _for_fields(other, one))
-        ):
+        if one is not None and (_as_hset(one) == other or _equivalent(_changed(one, other), other)):
             missing.popleft()
         elif not additional or name(other.argv) not in (*additional, *_FRAME):
             return one, other
@@ -142,7 +147,7 @@ def _outcome(each: Propagated) -> Propagated:
     while at < len(argv):
         option = argv[at].upper()
         values = int(option in _WITH_VALUE)
-        if option == b"FIELDS":
+        if option in (b"FIELDS", b"MEMBERS"):
             values = 1 + int(argv[at + 1]) * (2 if word == b"HSETEX" else 1)
             fields = [option, *argv[at + 1 : at + 1 + values]]
         elif option == b"EXAT":
@@ -153,13 +158,14 @@ def _outcome(each: Propagated) -> Propagated:
     return Propagated(each.db, head + ttl + fields)
 
 
-def _for_fields(ours: Propagated, theirs: Propagated) -> Propagated:
-    """Leave out the fields that Redis 8.12 omits after HGETEX, because the hash lacks them."""
-    at = {b"HPEXPIREAT": 4, b"HPERSIST": 3}.get(ours.argv[0].upper())
-    if at is None or not reference_release().has("8.12"):
-        return ours
-    fields = [field for field in ours.argv[at + 1 :] if field in theirs.argv[at + 1 :]]
-    return Propagated(ours.db, [*ours.argv[:at], b"%d" % len(fields), *fields])
+def _changed(one: Propagated, other: Propagated) -> Propagated:
+    """Redis before 8.12 also names the fields whose TTL HPERSIST or HGETEX has not changed."""
+    at = {b"HPERSIST": 4, b"HPEXPIREAT": 5}.get(one.argv[0].upper())
+    if at is None or reference_release().has("8.12"):
+        return one
+    named = iter(one.argv[at:])
+    is_part = all(field in named for field in other.argv[at:])
+    return Propagated(one.db, one.argv[: at - 2] + other.argv[at - 2 :]) if is_part else one
 
 
 def _as_hset(each: Propagated) -> Propagated:
@@ -180,7 +186,8 @@ def _equivalent(one: Propagated, other: Propagated) -> bool:
         return False
     before = b""
     for theirs, mine in zip(one.argv[1:], other.argv[1:], strict=True):
-        same = theirs == mine or _near(theirs, mine)
+        equal = theirs == mine or _near(theirs, mine)
+        restored = word == b"RESTORE" and not equal and same([b"DUMP"], theirs, mine)
         spelled = word == b"LMOVE" and theirs.upper() == mine
         trimmed = word in (b"XADD", b"XTRIM") and before == b"=" and b"-" in theirs
         # Redis sends the position before a delivery; the XGROUP SETID after it is compared.
@@ -189,7 +196,7 @@ def _equivalent(one: Propagated, other: Propagated) -> bool:
         by_length = (theirs.upper(), mine) == (b"MINID", b"MAXLEN") and b"ACKED" in map(
             bytes.upper, other.argv
         )
-        if not (same or spelled or trimmed or position or by_length):
+        if not (equal or restored or spelled or trimmed or position or by_length):
             return False
         before = mine
     return True

@@ -177,7 +177,7 @@ def exact(encoding: bytes, words: set[bytes]) -> bool:
 
 _CONTAINERS: Final = frozenset(
     b"ACL CLIENT COMMAND CONFIG DEBUG FUNCTION LATENCY MEMORY MODULE OBJECT PUBSUB SCRIPT SLOWLOG "
-    b"XGROUP XINFO".split()
+    b"HIMPORT XGROUP XINFO".split()
 )
 
 
@@ -399,13 +399,14 @@ def _dump(argv: list[bytes], expected: Any, got: Any) -> bool:
     if type(expected) is not bytes or type(got) is not bytes:
         return False
     kinds = {expected[0], got[0]}
-    if len(kinds) > 1 and not (kinds <= _SETS or kinds <= _STREAMS):
+    if len(kinds) > 1 and not (kinds <= _SETS or kinds <= _STREAMS or kinds & _IMPORTED):
         return False
     values = [_restored(payload) for payload in (expected, got)]
     return bool(values[0] == values[1])
 
 
-_SETS: Final = {2, 20}
+_SETS: Final = {2, 20, 34}
+_IMPORTED: Final = {29, 31}  # hashes that only Redis stores with shared names
 _STREAMS: Final = {19, 21, 26, 27}
 """The RDB types of sets and streams. pyredis writes the oldest one that can hold the value."""
 
@@ -414,7 +415,7 @@ def _restored(payload: bytes) -> Any:
     """Decode a DUMP payload into a comparable value."""
     value = restore(payload, Config())
     if isinstance(value, Set):
-        return sorted(map(bytes, value.listing()))
+        return sorted((bytes(each), value.deadline(each) is None) for each in value.listing())
     if isinstance(value, Hash):
         return sorted((bytes(name), bytes(text)) for name, text in value.fields.items())
     if (record := type_of(value)).name == b"vectorset":  # without its graph
@@ -473,8 +474,8 @@ _RULES: Final[dict[bytes, Same]] = {
     b"ZSCAN": _scan(_unordered_pairs),
     **dict.fromkeys([b"TTL", b"EXPIRETIME"], _near(_SECONDS)),
     **dict.fromkeys([b"PTTL", b"PEXPIRETIME"], _near(SLACK_MS)),
-    **dict.fromkeys([b"HTTL", b"HEXPIRETIME"], _each(_near(_SECONDS))),
-    **dict.fromkeys([b"HPTTL", b"HPEXPIRETIME"], _each(_near(SLACK_MS))),
+    **dict.fromkeys(b"HTTL HEXPIRETIME STTL SEXPIRETIME".split(), _each(_near(_SECONDS))),
+    **dict.fromkeys(b"HPTTL HPEXPIRETIME SPTTL SPEXPIRETIME".split(), _each(_near(SLACK_MS))),
     **dict.fromkeys([b"PUBSUB CHANNELS", b"PUBSUB SHARDCHANNELS"], _unordered),
     **dict.fromkeys([b"CLIENT ID", b"CLIENT INFO", b"TIME", b"INFO"], _type_only),
     # Shared integer objects may be idle for long, and a queued command references its arguments.

@@ -108,6 +108,10 @@ JUNK: Final = (
 BY_NAME: Final[dict[str, Sequence[bytes]]] = {
     "count": (*SMALL, b"100", b"-5", b"9223372036854775808", b"x"),
     "num-matches": (*SMALL, b"100"),
+    "exactly": SMALL,
+    "maxcount": (*SMALL, b"100"),
+    "maxsize": (b"0", b"1", b"30", b"45", b"60", b"70", b"80", b"100", b"130", b"200", b"x"),
+    "fieldset-name": (b"one", b"one", b"one", b"two"),
     "rank": (*SMALL, b"-3"),
     "limit": SMALL,
     "offset": (

@@ -78,6 +78,11 @@ def positive(arg: bytes) -> int:
     return integer_in(arg, 0, INT64_MAX, "ERR value is out of range, must be positive")
 
 
+def nonzero_count(arg: bytes) -> int:
+    """Parse the COUNT of a pop or a move, which must be at least 1."""
+    return integer_in(arg, 1, INT64_MAX, "ERR count should be greater than 0")
+
+
 def double(arg: bytes, error: str = NOT_FLOAT) -> float:
     """Parse a double as Redis parses scores; raise ``error`` for anything else, including NaN."""
     try:
@@ -145,7 +150,7 @@ def multi_pop(
     if len(args) > after + 1:
         if len(args) == after + 2 or args[after + 1].upper() != b"COUNT":
             syntax_error()
-        count = integer_in(args[after + 2], 1, INT64_MAX, "ERR count should be greater than 0")
+        count = nonzero_count(args[after + 2])
         if len(args) > after + 3:
             syntax_error()
     return args[1:after], end, count

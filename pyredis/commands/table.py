@@ -12,10 +12,10 @@ _MODULES = {
     "connection": "connection clients tracking pubsub transactions acl",
     "server": "server introspection config latency memory debug scripting functions persistence "
     "cluster modules replication wait command_logs hot_keys",
-    "data": "strings counters string_conditions bitmaps lists sets hashes hash_ttl zsets "
-    "zset_pops zset_ranges zset_algebra keys databases ttl dump migrate objects sorting "
-    "hyperloglog geo streams stream_reads stream_groups stream_claims stream_deletes stream_info "
-    "stream_producers",
+    "data": "strings counters string_conditions bitmaps lists sets set_ttl hashes hash_ttl "
+    "hash_import zsets zset_pops zset_moves zset_ranges zset_algebra keys databases ttl dump "
+    "migrate objects sorting hyperloglog geo streams stream_reads stream_groups stream_claims "
+    "stream_deletes stream_info stream_producers",
 }
 MODULE_NAMES = tuple(
     f"pyredis.commands.{folder}.{name}"

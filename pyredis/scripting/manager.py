@@ -280,6 +280,8 @@ class Scripting:
         ctx.argv = run.argv
         caller.calls += self.session.calls
         self.session.calls = 0
+        if self.session.fieldsets:
+            self.session.drop_fieldsets()
 
         self.run = None
         self.deadline_ns = _NEVER

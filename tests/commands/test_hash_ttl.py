@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pyredis.commands.data.hash_ttl_args import TIME_MAX_MS
+from pyredis.commands.data.field_ttl_args import TIME_MAX_MS
 from tests.support import EngineClient
 from tests.support.observe import Observer
 
@@ -356,12 +356,12 @@ def test_field_ttl_commands_emit_events_and_are_propagated(client: EngineClient)
         ("HEXPIRE h 5 FIELDS 2 a b", "hexpire", [f"{at} FIELDS 2 a b"]),
         ("HPEXPIRE h 5000 NX FIELDS 3 a c x", "hexpire", [f"{at} NX FIELDS 1 c"]),
         ("HEXPIRE h 5 NX FIELDS 1 a", "", []),
-        ("HPERSIST h FIELDS 2 a d", "hpersist", ["0:HPERSIST h FIELDS 2 a d"]),
+        ("HPERSIST h FIELDS 2 a d", "hpersist", ["0:HPERSIST h FIELDS 1 a"]),
         ("HPERSIST h FIELDS 1 a", "", []),
         ("HTTL h FIELDS 1 b", "", []),
         ("HGETEX h FIELDS 1 b", "", []),
-        ("HGETEX h EX 5 FIELDS 2 a x", "hexpire", [f"{at} FIELDS 2 a x"]),
-        ("HGETEX h PERSIST FIELDS 2 a d", "hpersist", ["0:HPERSIST h FIELDS 2 a d"]),
+        ("HGETEX h EX 5 FIELDS 2 a x", "hexpire", [f"{at} FIELDS 1 a"]),
+        ("HGETEX h PERSIST FIELDS 2 a d", "hpersist", ["0:HPERSIST h FIELDS 1 a"]),
         ("HGETEX h PERSIST FIELDS 1 a", "", []),
         ("HINCRBYFLOAT h a 1", "hincrbyfloat", ["0:HSET h a 2"]),
         ("HINCRBYFLOAT h b 1", "hincrbyfloat", ["0:HSETEX h KEEPTTL FIELDS 1 b 3"]),

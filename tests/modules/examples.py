@@ -116,7 +116,9 @@ EXAMPLES = {
         TS.DEL {k} 12 12; TS.GET {k};
         TS.GET {k}2 LATEST; TS.RANGE {k} - + AGGREGATION avg,last 4 EMPTY; TS.INFO {k} DEBUG;
         TS.REVRANGE {k} - + COUNT 2; TS.QUERYINDEX room=a; TS.MGET WITHLABELS FILTER room=(a,b);
-        TS.MRANGE - + FILTER room=(a,b) GROUPBY room REDUCE max; TS.MREVRANGE 0 9 FILTER room=a""",
+        TS.MRANGE - + FILTER room=(a,b) GROUPBY room REDUCE max; TS.MREVRANGE 0 9 FILTER room=a;
+        TS.NRANGE 2 {k} {k}2 - +; TS.NREVRANGE 2 {k} {k}2 - + AGGREGATION min max,sum 9;
+        TS.READ {k} 5 MAX_COUNT 2; TS.QUERYLABELS VALUES room""",
         change="TS.ADD {k} 32 7",
         read="TS.GET {k}",
     ),

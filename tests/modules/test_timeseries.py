@@ -355,3 +355,41 @@ def test_a_sample_is_printed_without_an_exponent(client: EngineClient, text: str
 def test_renaming_a_destination_keeps_the_order_of_rules(client: EngineClient, script: str) -> None:
     run(client, f"TS.CREATE e; TS.CREATE x; TS.CREATERULE s e AGGREGATION max 7; {script}")
     assert [rule[:2] for rule in info(client, "s")[b"rules"]] == [[b"x", 10], [b"e", 7]]
+
+
+@pytest.mark.parametrize(
+    ("script", "samples_read"),
+    [
+        ("TS.ADD k 2 2; TS.ADD k 3 3", [[2, b"2"], [3, b"3"]]),
+        ("TS.MADD k 2 2 k 3 3 k 4 4", [[2, b"2"], [3, b"3"], [4, b"4"]]),
+        (
+            "TS.CREATE r; TS.CREATERULE r k AGGREGATION max 1; TS.MADD r 2 2 r 3 3 r 4 4",
+            [[2, b"2"], [3, b"3"]],
+        ),
+        ("TS.ADD k 2 2; DEL k", []),
+    ],
+)
+def test_a_read_waits_for_enough_new_samples(
+    client: EngineClient, script: str, samples_read: list[Any]
+) -> None:
+    run(client, "TS.ADD k 1 1")
+    reader = client.another()
+    reader.send("TS.READ", "k", "$", "BLOCK", 0, 2)
+    run(client, script)
+    assert reader.replies() == [samples_read]
+
+
+def test_a_read_that_times_out_gets_the_samples_so_far(client: EngineClient) -> None:
+    reader = client.another()
+    reader.send("TS.READ", "k", "$", "BLOCK", 100, 2)
+    run(client, "HELLO 3; TS.ADD k 1 1")
+    client.tick(99)
+    assert reader.replies() == []
+    client.tick(2)
+    assert reader.replies() == [[[1, b"1"]]]
+    assert b"not allowed inside" in run(client, "MULTI; TS.READ k 0 BLOCK 0 2; EXEC")[0]
+
+
+def test_labels_of_series_that_a_user_may_not_read_are_omitted(client: EngineClient) -> None:
+    run(client, "TS.CREATE a LABELS room x; TS.CREATE b LABELS room y")
+    assert run(client, "ACL SETUSER default resetkeys ~a; TS.QUERYLABELS VALUES room") == [b"x"]

@@ -215,6 +215,8 @@ def reset(ctx: NodeContext) -> Reply:
     if session.channels or session.patterns or session.shard_channels:
         engine.pubsub.forget(session)
     engine.untrack(session)
+    if session.fieldsets:
+        session.drop_fieldsets()
     session.db = ctx.db = ctx.ks.dbs[0]
     session.resp3 = False
     session.name = b""

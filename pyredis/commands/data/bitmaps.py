@@ -18,10 +18,11 @@ Differs from Redis: a ``#n`` offset that overflows 64 bits is an error instead o
 another position.
 """
 
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial, reduce
-from itertools import repeat
+from itertools import compress, repeat
 from operator import and_, or_, xor
 from typing import Final, Literal
 
@@ -29,6 +30,7 @@ from pyredis.base.records import holder
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.strings import editable, extended
 from pyredis.engine.context import Context
+from pyredis.engine.limits import PICKS_MAX
 from pyredis.protocol.resp import Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first, span
 
@@ -42,6 +44,10 @@ _BLANK: Final = {1: bytes(_PIECE_BYTES), 0: b"\xff" * _PIECE_BYTES}
 """For each bit value that BITPOS can search for, a chunk that does not contain it."""
 _LITTLE: Final[Iterator[Literal["little"]]] = repeat("little")  # an argument for map
 _INVERTED: Final = bytes(range(255, -1, -1))
+_BYTE_BITS: Final = 8
+_LISTED_BYTES: Final = 256  # the size of a piece whose positions are listed
+_SELECTORS: Final = {1: bytes.maketrans(b"01", b"\0\1"), 0: bytes.maketrans(b"01", b"\1\0")}
+"""For each bit value, the table that turns binary digits into selectors for ``compress``."""
 
 _NUMBER_SIGN: Final = ord("#")
 
@@ -265,6 +271,59 @@ def bitpos(
         return -1
     found = _find(value, wanted, low, high)
     return 8 * len(value) if found < 0 and not wanted and end is None else found
+
+
+@command(
+    "BITRANGEINTARRAY",
+    arity=-4,
+    flags="readonly",
+    keys=first("RO access"),
+    since="8.12.0",
+    complexity="O(N + M) to search N bytes and return M positions.",
+    usage="key start end [BYTE|BIT] [LIMIT count] [ZEROS]",
+)
+def bitrangeintarray(ctx: Context, key: bytes, start: bytes, end: bytes, *options: bytes) -> Reply:
+    """Returns the positions of the set bits in a range, or with ZEROS those of the clear bits.
+
+    Unless the unit is BIT, the reply goes beyond LIMIT to the end of a byte, so that the next page
+    can begin with the following byte.
+    """
+    low, high = integer(start), integer(end)
+    by_bits = False
+    bit = 1
+    limit = INT64_MAX
+    words = iter(options)
+    for word in map(bytes.upper, words):
+        if word == b"ZEROS":
+            bit = 0
+        elif word == b"LIMIT" and (arg := next(words, None)) is not None:
+            limit = integer(arg)
+            if limit < 0:
+                raise Error("ERR LIMIT can't be negative")
+        else:
+            by_bits = _is_bit(word)
+    value = ctx.db.read_string(key)
+    if value is None or high < low < 0 or limit == 0:
+        return []
+    low, high = _bit_range(low, high, len(value), by_bits=by_bits)
+    found: list[int] = []
+    while low <= high and len(found) < limit and (low := _find(value, bit, low, high)) >= 0:
+        # A piece ends with a byte, and is small if the limit is.
+        stop = min(high + 1, _BYTE_BITS * ((low >> 3) + min(limit, _LISTED_BYTES)))
+        found += _positions(value, bit, low, stop)
+        if len(found) > PICKS_MAX and limit > PICKS_MAX:
+            raise Error(f"ERR the range has more than {PICKS_MAX} such bits, read it with LIMIT")
+        low = stop
+    if len(found) > limit:
+        del found[limit if by_bits else bisect_right(found, found[limit - 1] | 7) :]
+    return found
+
+
+def _positions(value: Bytes, bit: int, start: int, stop: int) -> Iterator[int]:
+    """Iterate over the positions from ``start`` to before ``stop`` that hold ``bit``."""
+    piece = value[start >> 3 : (stop + 7) >> 3]
+    digits = f"{int.from_bytes(piece):0{_BYTE_BITS * len(piece)}b}".encode()
+    return compress(range(start, stop), digits[start & 7 :].translate(_SELECTORS[bit]))
 
 
 # BITOP operations. Each takes the same chunk of every source string, as integers.

@@ -17,7 +17,13 @@ from typing import Final
 from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, integer, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.data.keyspace.database import WRONGTYPE
-from pyredis.data.keyspace.field_expiry import remove_expired, sampled, unexpired, visible
+from pyredis.data.keyspace.field_expiry import (
+    remove_expired,
+    sampled,
+    unexpired,
+    visible,
+    without_expired,
+)
 from pyredis.data.structures.hashes import Hash
 from pyredis.engine.context import Context
 from pyredis.engine.limits import repeated_picks
@@ -385,8 +391,7 @@ def _flat(value: Hash, fields: list[bytes]) -> list[bytes]:
     tips="nondeterministic_output",
     since="2.8.0",
     complexity="O(1) for a page of fixed COUNT, and O(N) to visit all N fields. The first scan of "
-    "a large hash also builds an index, in O(N). Any page costs O(N) while expired fields await "
-    "deletion.",
+    "a large hash also builds an index, in O(N).",
     usage="key cursor [MATCH pattern] [COUNT count] [NOVALUES]",
 )
 def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
@@ -400,8 +405,5 @@ def hscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
         return scan_reply(0, [])
     options = parse_scan(args, allow_type=False, no_values=b"NOVALUES")
     after, page = value.scan(start, options.count, ctx.ks.scan_hash)
-    alive = unexpired(ctx.db, key, value)
-    if alive is not value.fields:
-        page = [field for field in page if field in alive]
-    page = options.pick(page)
+    page = options.pick(without_expired(ctx.db, key, value, page))
     return scan_reply(after, _flat(value, page) if options.values else page)

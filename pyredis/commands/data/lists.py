@@ -6,14 +6,15 @@ them.
 
 A blocking command that finds no list returns a ``Block``, and the engine runs it again when one of
 its keys becomes a list. It is propagated to the AOF and the replicas as its non-blocking
-equivalent: BLPOP as LPOP, BLMOVE as LMOVE.
+equivalent: BLPOP as LPOP, BLMOVE as LMOVE. BLMOVEM can also wait for a list to grow, so every
+command that adds elements signals the key.
 
 For speed, LPUSH, RPUSH, LPOP and RPOP operate directly on the deque of a long list. For other lists
 they call the methods of the type.
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from pyredis.commands.args import (
     INT64_MAX,
@@ -23,6 +24,7 @@ from pyredis.commands.args import (
     integer,
     integer_in,
     multi_pop,
+    nonzero_count,
     positive,
     syntax_error,
     timeout_deadline_ms,
@@ -40,6 +42,9 @@ _IS_LEFT: Final = {b"LEFT": True, b"RIGHT": False}
 _POP: Final = {True: b"LPOP", False: b"RPOP"}
 _POPPED: Final = {True: "lpop", False: "rpop"}
 _PUSHED: Final = {True: "lpush", False: "rpush"}
+_MANY_USAGE: Final = (
+    "how-many=[selector=<COUNT count | EXACTLY exactly:integer> ordering=<OBO | BULK>]"
+)
 _ZERO_RANK: Final = (
     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second "
     "... or use negative to start from the end of the list"
@@ -70,6 +75,8 @@ def lpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     else:
         found.push_left(values, ctx.config.list_max_listpack_size)
     db.changed(key, "lpush", len(values))
+    if db.waiting:
+        db.signal(key)
     return len(found.items)
 
 
@@ -94,6 +101,8 @@ def rpush(ctx: Context, key: bytes, *values: bytes) -> Reply:
     else:
         found.push_right(values, ctx.config.list_max_listpack_size)
     db.changed(key, "rpush", len(values))
+    if db.waiting:
+        db.signal(key)
     return len(found.items)
 
 
@@ -114,6 +123,7 @@ def lpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
         return 0
     found.push_left(values, ctx.config.list_max_listpack_size)
     ctx.db.changed(key, "lpush", len(values))
+    ctx.db.signal(key)
     return len(found.items)
 
 
@@ -134,6 +144,7 @@ def rpushx(ctx: Context, key: bytes, *values: bytes) -> Reply:
         return 0
     found.push_right(values, ctx.config.list_max_listpack_size)
     ctx.db.changed(key, "rpush", len(values))
+    ctx.db.signal(key)
     return len(found.items)
 
 
@@ -361,6 +372,7 @@ def linsert(ctx: Context, key: bytes, where: bytes, pivot: bytes, element: bytes
         return -1
     found.insert(at + 1 if side == b"AFTER" else at, element, fill)
     db.changed(key, "linsert", 1)
+    db.signal(key)
     return len(found.items)
 
 
@@ -448,6 +460,26 @@ def rpoplpush(ctx: Context, source: bytes, destination: bytes) -> Reply:
     return _move(ctx, source, destination, from_left=False, to_left=True)
 
 
+@command(
+    "LMOVEM",
+    arity=-5,
+    flags="write denyoom",
+    keys=first("RW access delete") + first("RW insert", at=2),
+    since="8.10.0",
+    complexity="O(N) to move N elements.",
+    usage=f"source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> {_MANY_USAGE}",
+)
+def lmovem(
+    ctx: Context, source: bytes, destination: bytes, wherefrom: bytes, whereto: bytes, *more: bytes
+) -> Reply:
+    """Moves up to COUNT, or EXACTLY so many, elements between lists, and returns them.
+
+    OBO moves them one by one, as LMOVE would. BULK keeps their order.
+    """
+    move = _parse_move(_is_left(wherefrom), _is_left(whereto), more)
+    return _move_many(ctx, source, destination, move) or NULL_ARRAY
+
+
 # Blocking commands
 
 
@@ -523,6 +555,30 @@ def blmove(
     value = _move(ctx, source, destination, from_left=from_left, to_left=to_left)
     ctx.propagate(b"LMOVE", source, destination, wherefrom, whereto)
     return value
+
+
+@command(
+    "BLMOVEM",
+    arity=-6,
+    flags="write denyoom blocking",
+    keys=first("RW access delete") + first("RW insert", at=2),
+    since="8.10.0",
+    complexity="O(N) to move N elements.",
+    usage="source destination wherefrom=<LEFT | RIGHT> whereto=<LEFT | RIGHT> timeout:double "
+    + _MANY_USAGE,
+)
+def blmovem(ctx: Context, source: bytes, destination: bytes, *args: bytes) -> Reply | Block:
+    """Moves several elements from one list to another; blocks while the source has too few."""
+    wherefrom, whereto, timeout, *more = args
+    from_left, to_left = _is_left(wherefrom), _is_left(whereto)
+    deadline_ms = timeout_deadline_ms(ctx, timeout)
+    move = _parse_move(from_left, to_left, more)
+    moved = _move_many(ctx, source, destination, move)
+    if not moved:
+        return Block((source,), deadline_ms, NULL_ARRAY, List)
+    options = (b"EXACTLY", b"%d" % len(moved), move.ordering)
+    ctx.propagate(b"LMOVEM", source, destination, wherefrom, whereto, *options)
+    return moved
 
 
 @command(
@@ -652,5 +708,56 @@ def _move(
     else:
         target_list.push_right((value,), fill)
     db.changed(destination, _PUSHED[to_left], 0)
+    db.signal(destination)
     _removed(db, source, source_list, _POPPED[from_left], 1)
     return value
+
+
+class _Move(NamedTuple):
+    """The arguments of LMOVEM or BLMOVEM, which move from ``least`` to ``most`` elements."""
+
+    from_left: bool
+    to_left: bool
+    least: int = 1
+    most: int = 1
+    ordering: bytes = b"BULK"
+
+
+def _parse_move(from_left: bool, to_left: bool, options: Sequence[bytes]) -> _Move:
+    """Parse ``[<COUNT | EXACTLY> count <OBO | BULK>]``."""
+    if not options:
+        return _Move(from_left, to_left)
+    if len(options) != 3 or options[0].upper() not in (b"COUNT", b"EXACTLY"):
+        syntax_error()
+    most = nonzero_count(options[1])
+    least = most if options[0].upper() == b"EXACTLY" else 1
+    ordering = options[2].upper()
+    if ordering not in (b"OBO", b"BULK"):
+        syntax_error()
+    return _Move(from_left, to_left, least, most, ordering)
+
+
+def _move_many(ctx: Context, source: bytes, destination: bytes, move: _Move) -> list[bytes]:
+    """Move elements, and return them in their new order; none if the source has too few."""
+    db = ctx.db
+    source_list = db.write_as(source, List)
+    if source_list is None or len(source_list.items) < move.least:
+        return []
+    target_list = db.write_as(destination, List)
+    fill = ctx.config.list_max_listpack_size
+    take = source_list.take_left if move.from_left else source_list.take_right
+    moved = take(move.most, fill)
+    # Taking from the right reverses elements, and so does pushing them singly on the left.
+    is_reversed = move.to_left if move.ordering == b"OBO" else not move.from_left
+    if is_reversed:
+        moved.reverse()
+    if target_list is None:
+        target_list = _create(db, destination, None)
+    if move.to_left:
+        target_list.push_left(moved[::-1], fill)
+    else:
+        target_list.push_right(moved, fill)
+    db.changed(destination, _PUSHED[move.to_left], 0)
+    db.signal(destination)
+    _removed(db, source, source_list, _POPPED[move.from_left], len(moved))
+    return moved

@@ -6,14 +6,29 @@ types of all keys first.
 
 SPOP is random, so its effect is propagated instead: an SREM of the popped members, or a DEL or
 UNLINK if a count took the whole set.
+
+Members' TTLs are set in ``set_ttl.py`` and checked by `pyredis.data.keyspace.field_expiry`. A moved
+or stored member keeps its TTL. As in Redis, SREM and SCARD count expired members that still exist.
 """
 
-from itertools import islice
+import sys
+from collections.abc import Callable, Iterable, Sequence
+from itertools import batched, chain, islice
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, integer_in, positive, syntax_error
+from pyredis.commands.data.field_ttls import set_deadline
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
-from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.keyspace.database import WRONGTYPE, Database
+from pyredis.data.keyspace.field_expiry import (
+    has_expired,
+    living,
+    purged,
+    remove_expired,
+    sampled,
+    without_expired,
+)
+from pyredis.data.structures import hll
 from pyredis.data.structures.sets import Set, difference, intersection, union
 from pyredis.engine.context import Context
 from pyredis.engine.limits import repeated_picks
@@ -23,6 +38,7 @@ from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 command = CommandGroup("set", acl="set")
 
 _SREM_MAX: Final = 1024  # members in one propagated SREM
+_ESTIMATE_EVERY: Final = 4096  # members that APPROX adds before it looks at the limit again
 _DRAW_COST: Final = (
     "O(N) to draw N members: O(1) each. The first draw from a large set also indexes all its "
     "members."
@@ -48,6 +64,8 @@ def sadd(ctx: Context, key: bytes, *members: bytes) -> Reply:
         db.put(key, value)
     elif type(value) is not Set:
         raise Error(WRONGTYPE)
+    elif value.deadlines is not None:
+        value = db.write_or_create(key, Set, purged(db, key, value))
     added: int = value.add(members, ctx.config)
     if added:
         db.changed(key, "sadd", added)
@@ -96,7 +114,9 @@ def _removed(ctx: Context, key: bytes, value: Set, event: str, count: int) -> No
 def smembers(ctx: Context, key: bytes) -> Reply:
     """Returns all members of a set."""
     value = ctx.db.read_as(key, Set)
-    return SetReply() if value is None else SetReply(value.listing())
+    if value is None:
+        return SetReply()
+    return SetReply(without_expired(ctx.db, key, value, value.listing()))
 
 
 @command(
@@ -111,7 +131,14 @@ def smembers(ctx: Context, key: bytes) -> Reply:
 def sismember(ctx: Context, key: bytes, member: bytes) -> Reply:
     """Returns whether a set has a member."""
     value = ctx.db.read_as(key, Set)
-    return 1 if value is not None and member in value.members else 0
+    if value is None or member not in value.members:
+        return 0
+    return 1 if value.deadlines is None else int(_has(ctx, key, value, member))
+
+
+def _has(ctx: Context, key: bytes, value: Set, member: bytes) -> bool:
+    """Return whether a set has a member that has not expired. A primary deletes one that has."""
+    return member in value.members and not remove_expired(ctx.db, key, value, (member,))
 
 
 @command(
@@ -128,6 +155,8 @@ def smismember(ctx: Context, key: bytes, *members: bytes) -> Reply:
     value = ctx.db.read_as(key, Set)
     if value is None:
         return [0] * len(members)
+    if value.deadlines is not None:
+        return [int(_has(ctx, key, value, member)) for member in members]
     held = value.members
     return [1 if member in held else 0 for member in members]
 
@@ -164,13 +193,25 @@ def smove(ctx: Context, source: bytes, destination: bytes, member: bytes) -> Rep
         return 0
     if type(source_set) is not Set or (target_set is not None and type(target_set) is not Set):
         raise Error(WRONGTYPE)
-    if source_set is target_set:
-        return 1 if member in source_set.members else 0
-    if not source_set.remove(member):
+    if not _has(ctx, source, source_set, member):
         return 0
+    if source_set is target_set:
+        return 1
+    if target_set is not None and remove_expired(db, destination, target_set, (member,)):
+        target_set.remove(member)  # a writable replica has only hidden it
+    when_ms = source_set.deadline(member)
+    source_set.remove(member)
     _removed(ctx, source, source_set, "srem", 1)
-    if db.write_or_create(destination, Set, target_set).add((member,), ctx.config):
-        db.changed(destination, "sadd")
+    target_set = db.write_or_create(destination, Set, target_set)
+    events = ["sadd"] if target_set.add((member,), ctx.config) else []
+    if when_ms is not None:
+        set_deadline(ctx, target_set, member, when_ms)
+        db.track_field_expiry(destination, target_set)
+        events.append("sexpire")
+    elif target_set.persist(member):
+        events.append("spersist")
+    for number, event in enumerate(events):
+        db.changed(destination, event, 0 if number else 1)
     return 1
 
 
@@ -197,6 +238,8 @@ def spop(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> 
         return None
     if type(value) is not Set:
         raise Error(WRONGTYPE)
+    if value.deadlines is not None and purged(db, key, value) is None:
+        return None
     member = value.pop(ctx.rng)
     db.changed(key, "spop")
     if not value.members:
@@ -208,7 +251,7 @@ def spop(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> 
 
 def _pop_many(ctx: Context, key: bytes, count: int) -> Reply:
     value = ctx.db.write_as(key, Set)
-    if value is None or count == 0:
+    if value is None or count == 0 or purged(ctx.db, key, value) is None:
         return SetReply()
     if count < len(value.members):
         popped = value.pop_many(ctx.rng, count)
@@ -244,10 +287,10 @@ def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: byt
     if more:
         syntax_error()
     if count is None:
-        value = ctx.db.read_as(key, Set)
+        value = _sampled(ctx, key)
         return None if value is None else value.sample(ctx.rng)
     number = integer_in(count, -INT64_MAX, INT64_MAX)
-    value = ctx.db.read_as(key, Set)
+    value = _sampled(ctx, key)
     if value is None:
         return []
     if number < 0:
@@ -255,12 +298,53 @@ def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: byt
     return value.sample_distinct(ctx.rng, number)
 
 
-def _sets(ctx: Context, keys: tuple[bytes, ...]) -> list[Set]:
-    """Return the sets at these keys, with an empty set for each missing key."""
+def _sampled(ctx: Context, key: bytes) -> Set | None:
+    """Return the set to pick random members from, without expired ones; None if it has none."""
+    value = ctx.db.read_as(key, Set)
+    return None if value is None else sampled(ctx.db, key, value)
+
+
+type _View = Callable[[Database, bytes, Set], Set | None]
+
+
+def _sets(ctx: Context, keys: Sequence[bytes], view: _View | None = living) -> list[Set]:
+    """Return the sets at these keys, with an empty set for each missing key.
+
+    ``view`` hides or deletes the expired members of a set.
+    """
     read_as = ctx.db.read_as
-    found = [read_as(key, Set) for key in keys]
     empty = Set()  # Missing keys share it, so that the algebra sees them as one repeated set.
-    return [empty if value is None else value for value in found]
+    found: dict[bytes, Set] = {}
+    for key in keys:
+        value = read_as(key, Set)
+        if key not in found:
+            if value is not None and value.deadlines is not None and view is not None:
+                value = view(ctx.db, key, value)
+            found[key] = empty if value is None else value
+    return [found[key] for key in keys]
+
+
+def _common(ctx: Context, keys: Sequence[bytes]) -> Iterable[bytes]:
+    """Return the intersection. Expired members are left out afterwards, so no set is copied."""
+    sets = _sets(ctx, keys, None)
+    common = intersection(sets)
+    for key, value in zip(keys, sets, strict=True):
+        if value.deadlines is not None and has_expired(ctx.db, key, value):
+            common = without_expired(ctx.db, key, value, list(common))
+    return common
+
+
+def _inherit_ttls(
+    ctx: Context, result: Set, sources: Sequence[Set], choose: Callable[[int, int], int]
+) -> Set:
+    """Give a new set's members their TTLs in ``sources``; of two, ``choose`` picks one."""
+    for source in dict.fromkeys(sources):
+        if source.deadlines:
+            when = source.deadlines.when
+            for member in when.keys() & result.members.keys():
+                when_ms = choose(when[member], result.deadline(member) or when[member])
+                set_deadline(ctx, result, member, when_ms)
+    return result
 
 
 def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
@@ -269,10 +353,31 @@ def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
     if result.members:
         ctx.require_room_for(key, result)
         db.replace(key, result)
+        db.track_field_expiry(key, result)
         db.changed(key, event)
     elif db.remove(key) is not None:  # even if expired: the event is "del"
         db.changed(key, "del")
     return len(result.members)
+
+
+def _parse_counting(
+    numkeys: bytes, args: Sequence[bytes], *, may_estimate: bool = False
+) -> tuple[Sequence[bytes], int, bool]:
+    """Parse ``numkeys key ... [APPROX] [LIMIT limit]``: the keys, the limit, and APPROX."""
+    count = integer_in(numkeys, 1, INT64_MAX, "ERR numkeys should be greater than 0")
+    if count > len(args):
+        raise Error("ERR Number of keys can't be greater than number of args")
+    limit = 0
+    estimates = False
+    words = iter(args[count:])
+    for word in map(bytes.upper, words):
+        if word == b"APPROX" and may_estimate:
+            estimates = True
+        elif word == b"LIMIT" and (arg := next(words, None)) is not None:
+            limit = integer_in(arg, 0, INT64_MAX, "ERR LIMIT can't be negative")
+        else:
+            syntax_error()
+    return args[:count], limit or sys.maxsize, estimates
 
 
 @command(
@@ -287,7 +392,7 @@ def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
 )
 def sinter(ctx: Context, *keys: bytes) -> Reply:
     """Returns the intersection of sets."""
-    return SetReply(intersection(_sets(ctx, keys)))
+    return SetReply(_common(ctx, keys))
 
 
 @command(
@@ -301,7 +406,8 @@ def sinter(ctx: Context, *keys: bytes) -> Reply:
 )
 def sinterstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     """Stores the intersection of sets in a key, and returns its size."""
-    result = Set.of(intersection(_sets(ctx, keys)), ctx.config)
+    sets = _sets(ctx, keys, purged)
+    result = _inherit_ttls(ctx, Set.of(intersection(sets), ctx.config), sets, min)
     return _store(ctx, destination, result, "sinterstore")
 
 
@@ -316,16 +422,8 @@ def sinterstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
 )
 def sintercard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
     """Returns the size of the intersection of sets, optionally counting only up to a limit."""
-    count = integer_in(numkeys, 1, INT64_MAX, "ERR numkeys should be greater than 0")
-    if count > len(args):
-        raise Error("ERR Number of keys can't be greater than number of args")
-    limit = 0
-    for at in range(count, len(args), 2):
-        if args[at].upper() != b"LIMIT" or at + 1 == len(args):
-            syntax_error()
-        limit = integer_in(args[at + 1], 0, INT64_MAX, "ERR LIMIT can't be negative")
-    common = intersection(_sets(ctx, args[:count]))
-    return len(list(islice(common, limit or None)))
+    keys, limit, _ = _parse_counting(numkeys, args)
+    return len(list(islice(_common(ctx, keys), limit)))
 
 
 @command(
@@ -354,8 +452,47 @@ def sunion(ctx: Context, *keys: bytes) -> Reply:
 )
 def sunionstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     """Stores the union of sets in a key, and returns its size."""
-    result = Set.grown(union(_sets(ctx, keys)), ctx.config)
+    sets = _sets(ctx, keys, purged)
+    result = _inherit_ttls(ctx, Set.grown(union(sets), ctx.config), sets, max)
     return _store(ctx, destination, result, "sunionstore")
+
+
+@command(
+    "SUNIONCARD",
+    arity=-3,
+    flags="readonly movablekeys",
+    keys=counted("RO access", at=1),
+    since="8.10.0",
+    complexity="O(N) if the sets have N members together.",
+    usage="numkeys key [key ...] [APPROX] [LIMIT limit]",
+)
+def sunioncard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
+    """Returns the size of the union of sets, up to a limit. APPROX estimates it in fixed memory."""
+    keys, limit, estimates = _parse_counting(numkeys, args, may_estimate=True)
+    sets = dict.fromkeys(_sets(ctx, keys))
+    if estimates:
+        return min(limit, _estimate(ctx, sets, limit))
+    if max(map(len, sets)) >= limit:
+        return limit
+    found: set[bytes] = set()
+    for each in sets:
+        found.update(each.members)
+        if len(found) >= limit:
+            return limit
+    return len(found)
+
+
+def _estimate(ctx: Context, sets: Iterable[Set], limit: int) -> int:
+    """Count distinct members with a HyperLogLog, and stop once that has reached ``limit``."""
+    sketch = hll.empty()
+    members = chain.from_iterable(each.members for each in sets)
+    estimate = 0
+    for batch in batched(members, _ESTIMATE_EVERY, strict=False):
+        hll.add_all(sketch, batch, ctx.config.hll_sparse_max_bytes)
+        estimate = hll.cardinality(sketch)
+        if estimate >= limit:
+            break
+    return estimate
 
 
 @command(
@@ -385,9 +522,25 @@ def sdiff(ctx: Context, *keys: bytes) -> Reply:
 )
 def sdiffstore(ctx: Context, destination: bytes, *keys: bytes) -> Reply:
     """Stores the difference between the first set and the others in a key; returns its size."""
-    minuend, *others = _sets(ctx, keys)
+    minuend, *others = _sets(ctx, keys, purged)
     result = Set.grown(difference(minuend, others), ctx.config)
-    return _store(ctx, destination, result, "sdiffstore")
+    return _store(ctx, destination, _inherit_ttls(ctx, result, [minuend], min), "sdiffstore")
+
+
+@command(
+    "SDIFFCARD",
+    arity=-3,
+    flags="readonly movablekeys",
+    keys=counted("RO access", at=1),
+    since="8.10.0",
+    complexity="O(N) if the sets have N members together.",
+    usage="numkeys key [key ...] [LIMIT limit]",
+)
+def sdiffcard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
+    """Returns the size of the difference between the first set and the others, up to a limit."""
+    keys, limit, _ = _parse_counting(numkeys, args)
+    minuend, *others = _sets(ctx, keys)
+    return len(list(islice(difference(minuend, others), limit)))
 
 
 @command(
@@ -409,4 +562,4 @@ def sscan(ctx: Context, key: bytes, cursor: bytes, *args: bytes) -> Reply:
         return scan_reply(0, [])
     options = parse_scan(args, allow_type=False)
     after, page = value.scan(start, options.count, ctx.ks.scan_hash)
-    return scan_reply(after, options.pick(page))
+    return scan_reply(after, options.pick(without_expired(ctx.db, key, value, page)))

@@ -22,7 +22,7 @@ from typing import Final
 from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.data.keyspace.database import WRONGTYPE, Value
-from pyredis.data.keyspace.field_expiry import visible
+from pyredis.data.keyspace.field_expiry import living, purged, visible
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.sets import Set
@@ -182,6 +182,10 @@ def _run(ctx: DataContext, key: bytes, options: Options) -> list[bytes | None]:
     kind = type(value)
     if kind is not List and kind is not Set and kind is not ZSet:
         raise Error(WRONGTYPE)
+    if kind is Set:
+        value = (living if options.store is None else purged)(ctx.db, key, value)
+        if value is None:
+            return []
     fixed = options.store is not None or ctx.node.scripting.run is not None
     if kind is Set and not options.sorts and fixed:
         options.sorts = True

@@ -11,6 +11,8 @@ returned first, longest idle first. Every entry then has two extra numbers, its 
 previous delivery count (both 0 for new entries). A blocked client is retried when the next pending
 entry has been idle long enough.
 
+COUNT limits the entries of each stream, while MAXCOUNT and MAXSIZE limit the whole reply.
+
 A consumer is created on its first read. A client blocked on a group gets an error if the group or
 the key is deleted.
 
@@ -22,6 +24,7 @@ propagated too, because it raises the delivery counts, with which programs limit
 """
 
 from collections.abc import Sequence
+from itertools import islice
 from typing import Any, Final
 
 from pyredis.base.records import holder
@@ -37,6 +40,7 @@ from pyredis.commands.data.stream_args import (
     propagate_group_position,
     touch_consumer,
 )
+from pyredis.commands.data.stream_budget import UNLIMITED, ReplyBudget
 from pyredis.data.structures.stream_groups import (
     Consumer,
     ConsumerGroup,
@@ -56,6 +60,8 @@ command = CommandGroup("stream", acl="stream")
 _ENDS: Final = frozenset((b"$", b"+"))
 _NEVER_MS: Final = 1 << 63
 _NEW: Final = ID_MAX  # stands for `>`; safe because no entry can follow this ID
+_LIMITS: Final = "[COUNT count] [MAXCOUNT maxcount:integer] [MAXSIZE maxsize:integer]"
+_LIMITS_ADDED: Final = ("8.10.0", "Added the `MAXCOUNT` and `MAXSIZE` options.")
 
 _DOLLAR: Final = (
     "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of "
@@ -81,7 +87,8 @@ def _keys(start: int) -> tuple[KeySpec, ...]:
     keys=_keys(1),
     since="5.0.0",
     complexity="Linear in the number of entries returned.",
-    usage="[COUNT count] [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+    usage=f"{_LIMITS} [BLOCK milliseconds] STREAMS key [key ...] id [id ...]",
+    history=[_LIMITS_ADDED],
 )
 def xread(ctx: Context, *args: bytes) -> Reply | Block:
     """Returns the entries after a given ID from each of several streams; can block for new ones."""
@@ -89,11 +96,16 @@ def xread(ctx: Context, *args: bytes) -> Reply | Block:
     places = list(request.streams())
     starts = [_start(ctx, key, place) for key, place in places]
     found: _Found = []
+    budget = request.budget(ctx)
     for (key, place), start in zip(places, starts, strict=True):
+        if budget.is_spent:
+            break
         stream = ctx.db.read_as(key, Stream)
         if stream is not None and stream.length and stream.top_id > start:
-            entries = stream.range(start + 1, count=1 if place == b"+" else request.count)
-            found.append((key, entries_reply(entries)))
+            count = budget.begin(key, 1 if place == b"+" else request.count)
+            entries = entries_reply(stream.range(start + 1, count=count))
+            budget.trim(entries)
+            found.append((key, entries))
     return _reply(ctx, found) if found else request.wait(starts)
 
 
@@ -117,8 +129,9 @@ def _start(ctx: Context, key: bytes, place: bytes) -> int:
     since="5.0.0",
     complexity="O(M) to deliver M entries, each in O(1), after a binary search. CLAIM takes them "
     "from a heap. A new entry retries all N blocked readers of its stream, in O(N).",
-    usage="GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] "
+    usage=f"GROUP group consumer {_LIMITS} [BLOCK milliseconds] [CLAIM min-idle-time] "
     "[NOACK] STREAMS key [key ...] id [id ...]",
+    history=[("8.4.0", "Added the `CLAIM` option."), _LIMITS_ADDED],
 )
 def xreadgroup(ctx: Context, *args: bytes) -> Reply | Block:
     """Delivers new entries of several streams to a consumer, or returns its pending ones."""
@@ -128,9 +141,12 @@ def xreadgroup(ctx: Context, *args: bytes) -> Reply | Block:
     request: _Request = _Request(ctx, b"XREADGROUP", args) if block is None else block.parsed
     readings = [_reading(ctx, request, key, place) for key, place in request.streams()]
     found: _Found = []
+    budget = request.budget(ctx)
     for reading in readings:
+        if budget.is_spent:
+            break
         ctx.db.read(reading.key)  # a second look-up, which counts in the statistics
-        entries = reading.run(ctx)
+        entries = reading.run(ctx, budget)
         if entries is not None:
             found.append((reading.key, entries))
     if found:
@@ -152,7 +168,7 @@ class _Reading:
     group: ConsumerGroup
     start: int  # read after this ID; _NEW for `>`
 
-    def run(self, ctx: Context) -> list[Reply] | None:
+    def run(self, ctx: Context, budget: ReplyBudget) -> list[Reply] | None:
         """Read the stream for the consumer. Return the entries, or None if ``>`` finds nothing."""
         request = self.request
         group = self.group
@@ -160,28 +176,28 @@ class _Reading:
         consumer, is_new = touch_consumer(ctx, self.key, group, request.consumer)
         entries: list[Reply] | None
         if self.start != _NEW:
-            entries = self._history(ctx, consumer)
+            entries = self._history(ctx, consumer, budget)
         else:
-            entries = self._new_entries(ctx, consumer)
-            if entries is not None:
+            entries = self._new_entries(ctx, consumer, budget)
+            if entries:
                 ctx.db.changed_silently(self.key)
         if is_new and not consumer.pending:  # no XCLAIM has created it
             propagate_consumer(ctx, self.key, request.group, consumer)
         return entries
 
-    def _history(self, ctx: Context, consumer: Consumer) -> list[Reply]:
+    def _history(self, ctx: Context, consumer: Consumer, budget: ReplyBudget) -> list[Reply]:
         """Return the consumer's pending entries after ``start``, and count that as a delivery."""
-        entries: list[Reply] = []
-        for entry_id, nack in consumer.pending.items(self.start + 1):
-            content = self.stream.get(entry_id)
-            if content is None:
-                entries.append([format_id(entry_id), NULL_ARRAY])
-            else:
-                entries.append([format_id(entry_id), content])
+        count = budget.begin(self.key, self.request.count)
+        pending = list(islice(consumer.pending.items(self.start + 1), count or None))
+        entries: list[Any] = [
+            [format_id(entry_id), self.stream.get(entry_id) or NULL_ARRAY]
+            for entry_id, _ in pending
+        ]
+        budget.trim(entries)
+        for (entry_id, nack), (_, content) in zip(pending, entries, strict=False):
+            if content is not NULL_ARRAY:
                 self._redeliver(ctx, consumer, entry_id, nack)
                 ctx.db.changed_silently(self.key)
-            if len(entries) == self.request.count:
-                break
         return entries
 
     def _redeliver(self, ctx: Context, consumer: Consumer, entry_id: int, nack: Nack) -> None:
@@ -190,31 +206,34 @@ class _Reading:
         if ctx.ks.has_feeds:
             propagate_claim(ctx, self.key, self.request.group, self.group, entry_id, nack)
 
-    def _new_entries(self, ctx: Context, consumer: Consumer) -> list[Reply] | None:
+    def _new_entries(
+        self, ctx: Context, consumer: Consumer, budget: ReplyBudget
+    ) -> list[Reply] | None:
         """Return the claimed entries (with CLAIM), then new ones; None if there are neither."""
+        has_new = self.stream.length and self.stream.top_id > self.group.last_id
         claims = self.request.min_idle_ms is not None
-        claimed = self._claim(ctx, consumer) if claims else []
-        room = self.request.count - len(claimed)
-        stream = self.stream
-        if not stream.length or stream.top_id <= self.group.last_id:
-            return claimed or None
-        if self.request.count and room <= 0:
+        if not has_new and not (claims and self.claimable_ms() <= ctx.now_ms):
+            return None
+        count = budget.begin(self.key, self.request.count)
+        claimed = self._claim(ctx, consumer, count, budget) if claims else []
+        if not has_new or 0 < count <= len(claimed):
             return claimed
-        delivered = self._deliver(ctx, consumer, room if self.request.count else 0)
-        if claims:
-            delivered = [[*entry, 0, 0] for entry in delivered]
-        return claimed + delivered
+        return claimed + self._deliver(ctx, consumer, count and count - len(claimed), budget)
 
-    def _claim(self, ctx: Context, consumer: Consumer) -> list[Any]:
-        """Claim idle pending entries for the consumer, first those that were released."""
+    def _claim(
+        self, ctx: Context, consumer: Consumer, count: int, budget: ReplyBudget
+    ) -> list[Any]:
+        """Claim up to ``count`` idle pending entries (0: all), first those that were released."""
         request = self.request
         now_ms = ctx.now_ms
         assert request.min_idle_ms is not None
-        idle = self.group.longest_idle(self.stream, now_ms - request.min_idle_ms, request.count)
-        claimed: list[list[Reply]] = []
-        for entry_id, nack in idle.items():
-            content = self.stream.get(entry_id)
-            claimed.append([format_id(entry_id), content, now_ms - nack.time_ms, nack.delivered])
+        idle = self.group.longest_idle(self.stream, now_ms - request.min_idle_ms, count)
+        claimed: list[list[Reply]] = [
+            [format_id(entry_id), self.stream.get(entry_id), now_ms - nack.time_ms, nack.delivered]
+            for entry_id, nack in idle.items()
+        ]
+        budget.trim(claimed)
+        for entry_id, nack in islice(idle.items(), len(claimed)):
             self._redeliver(ctx, consumer, entry_id, nack)
         if claimed:
             consumer.active_ms = now_ms
@@ -231,14 +250,22 @@ class _Reading:
         oldest = self.group.longest_idle(self.stream, _NEVER_MS, count=1)
         return min([min_idle_ms + nack.time_ms for nack in oldest.values()], default=_NEVER_MS)
 
-    def _deliver(self, ctx: Context, consumer: Consumer, count: int) -> list[Any]:
+    def _deliver(
+        self, ctx: Context, consumer: Consumer, count: int, budget: ReplyBudget
+    ) -> list[Any]:
         """Deliver up to ``count`` new entries (0: all), advancing the group's last ID."""
         request = self.request
         group = self.group
         stream = self.stream
         now_ms = ctx.now_ms
         entries = stream.range(group.last_id + 1, count=count)
-        for entry_id, _ in entries:
+        delivered: list[Any] = entries_reply(entries)
+        if request.min_idle_ms is not None:
+            delivered = [[*entry, 0, 0] for entry in delivered]
+        budget.trim(delivered)
+        if not delivered:
+            return delivered
+        for entry_id, _ in entries[: len(delivered)]:
             group.advance(stream, entry_id)
             if not request.noack:
                 nack = group.assign(entry_id, consumer, now_ms)
@@ -247,7 +274,7 @@ class _Reading:
         if not request.noack:
             consumer.active_ms = now_ms
         propagate_group_position(ctx, self.key, request.group, stream, group)
-        return entries_reply(entries)
+        return delivered
 
 
 def _reading(ctx: Context, request: _Request, key: bytes, place: bytes) -> _Reading:
@@ -274,6 +301,7 @@ class _Request:
         self.name = name
         self.args = args
         self.count = 0
+        self.limits: dict[bytes, int] = {}  # MAXCOUNT and MAXSIZE
         self.deadline_ms: int | None = None
         self.noack = False
         self.min_idle_ms: int | None = None
@@ -284,6 +312,8 @@ class _Request:
             syntax_error()
         if name == b"XREADGROUP" and not grouped:
             raise Error("ERR Missing GROUP option for XREADGROUP")
+        if self.limits and self.limits.get(b"MAXCOUNT", self.count) < self.count:
+            raise Error("ERR MAXCOUNT must be greater than or equal to COUNT")
 
     def _parse(self, ctx: Context) -> bool:
         """Parse the options and keys; return whether GROUP was given."""
@@ -299,6 +329,9 @@ class _Request:
             elif word == b"COUNT" and more:
                 at += 1
                 self.count = count_or_all(args[at])
+            elif word in (b"MAXCOUNT", b"MAXSIZE") and more:
+                at += 1
+                self.limits[word] = _positive(args[at], word)
             elif word == b"STREAMS" and more:
                 if more % 2:
                     self._unbalanced()
@@ -324,6 +357,13 @@ class _Request:
                 syntax_error()
             at += 1
         return grouped
+
+    def budget(self, ctx: Context) -> ReplyBudget:
+        """Return the room in a new reply."""
+        if not self.limits:
+            return UNLIMITED
+        count, size = self.limits.get(b"MAXCOUNT", 0), self.limits.get(b"MAXSIZE", 0)
+        return ReplyBudget(count, size, resp3=ctx.resp3)
 
     def streams(self) -> zip[tuple[bytes, bytes]]:
         """Return the (key, ID argument) pairs."""
@@ -359,6 +399,13 @@ class _Request:
             b"ERR Unbalanced '%b' list of streams: for each stream key an %b must be specified."
             % (self.name.lower(), places)
         )
+
+
+def _positive(arg: bytes, option: bytes) -> int:
+    number = integer(arg)
+    if number <= 0:
+        raise Error(b"ERR %b must be a positive integer" % option)
+    return number
 
 
 def _reply(ctx: Context, found: _Found) -> Reply:

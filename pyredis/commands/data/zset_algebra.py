@@ -253,6 +253,8 @@ def _members(ctx: Context, key: bytes) -> Members:
     if type(value) is ZSet:
         return value.scores
     if type(value) is Set:
+        if value.deadlines:
+            raise Error("ERR operation not supported on a set with member expirations")
         return value.members
     raise Error(WRONGTYPE)
 

@@ -18,9 +18,9 @@ from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 
 command = CommandGroup("sorted-set", acl="sortedset")
 
-_IS_HIGHEST: Final = {b"MIN": False, b"MAX": True}
+IS_HIGHEST: Final = {b"MIN": False, b"MAX": True}
 _POP: Final = {False: b"ZPOPMIN", True: b"ZPOPMAX"}
-_POPPED: Final = {False: "zpopmin", True: "zpopmax"}
+POPPED: Final = {False: "zpopmin", True: "zpopmax"}
 
 
 @command(
@@ -82,7 +82,7 @@ def _pop_many(
     if zset is None or number == 0:
         return []
     entries = zset.pop_many(highest, number)
-    removed(ctx.db, key, zset, _POPPED[highest], len(entries))
+    removed(ctx.db, key, zset, POPPED[highest], len(entries))
     return Scored(entries)
 
 
@@ -97,7 +97,7 @@ def _pop_many(
 )
 def zmpop(ctx: Context, *args: bytes) -> Reply:
     """Pops the lowest- or highest-scoring members from the first non-empty sorted set."""
-    keys, highest, count = multi_pop(args, _IS_HIGHEST)
+    keys, highest, count = multi_pop(args, IS_HIGHEST)
     return _pop_first(ctx, keys, count, highest=highest) or NULL_ARRAY
 
 
@@ -112,7 +112,7 @@ def zmpop(ctx: Context, *args: bytes) -> Reply:
 )
 def bzmpop(ctx: Context, timeout: bytes, *args: bytes) -> Reply | Block:
     """Pops members from the first non-empty sorted set; blocks while all are empty."""
-    keys, highest, count = multi_pop(args, _IS_HIGHEST)
+    keys, highest, count = multi_pop(args, IS_HIGHEST)
     deadline_ms = timeout_deadline_ms(ctx, timeout)
     popped = _pop_first(ctx, keys, count, highest=highest)
     return popped or Block(keys, deadline_ms, NULL_ARRAY, ZSet)
@@ -126,7 +126,7 @@ def _pop_first(ctx: Context, keys: Sequence[bytes], count: int, *, highest: bool
             pairs = []
             for score, member in zset.pop_many(highest, count):
                 pairs.append([member, score])
-            removed(ctx.db, key, zset, _POPPED[highest], len(pairs))
+            removed(ctx.db, key, zset, POPPED[highest], len(pairs))
             if ctx.ks.has_feeds:
                 ctx.propagate(_POP[highest], key, b"%d" % len(pairs))
             return [key, pairs]
@@ -177,7 +177,7 @@ def _await_one(ctx: Context, args: tuple[bytes, ...], *, highest: bool) -> Reply
         zset = ctx.db.write_as(key, ZSet)
         if zset is not None:
             score, member = zset.pop(highest)
-            removed(ctx.db, key, zset, _POPPED[highest], 1)
+            removed(ctx.db, key, zset, POPPED[highest], 1)
             ctx.propagate(_POP[highest], key)
             return [key, member, score]
     return Block(keys, deadline_ms, NULL_ARRAY, ZSet)

@@ -37,6 +37,14 @@ By = Literal["rank", "score", "lex"]
 _BY_OPTIONS: Final[dict[bytes, By]] = {b"BYSCORE": "score", b"BYLEX": "lex"}
 
 
+def score_range(low: bytes, high: bytes) -> tuple[float, bool, float, bool]:
+    """Parse two bounds into the arguments of ``ZSet.score_bounds``, or raise Error."""
+    try:
+        return parse_score_bound(low) + parse_score_bound(high)
+    except ValueError:
+        raise Error("ERR min or max is not a float") from None
+
+
 def _locate(
     ctx: Context,
     key: bytes,
@@ -58,11 +66,7 @@ def _locate(
     if by == "rank":
         start, stop = integer(low), integer(high)
     elif by == "score":
-        try:
-            minimum, excludes_minimum = parse_score_bound(low)
-            maximum, excludes_maximum = parse_score_bound(high)
-        except ValueError:
-            raise Error("ERR min or max is not a float") from None
+        scores = score_range(low, high)
     else:
         try:
             lowest, highest = parse_lex_bound(low), parse_lex_bound(high)
@@ -76,7 +80,7 @@ def _locate(
         if reverse:
             start, stop = len(zset.scores) - stop, len(zset.scores) - start
     elif by == "score":
-        start, stop = zset.score_bounds(minimum, excludes_minimum, maximum, excludes_maximum)
+        start, stop = zset.score_bounds(*scores)
     else:
         start, stop = zset.lex_bounds(lowest, highest)
     return zset, start, stop

@@ -1,8 +1,8 @@
 """Sorted set commands on individual members: adding, removing, scores and ranks.
 
-``pyredis.data.structures.zset`` has the data structure. Pops are in ``zset_pops``, ranges in
-``zset_ranges``, and unions, intersections and differences in ``zset_algebra``. In all of these
-modules an *entry* is a (score, member) tuple.
+``pyredis.data.structures.zset`` has the data structure. Pops are in ``zset_pops``, moves in
+``zset_moves``, ranges in ``zset_ranges``, and unions, intersections and differences in
+``zset_algebra``. In all of these modules an *entry* is a (score, member) tuple.
 
 Scores are returned as floats where RESP3 has doubles, and the encoder formats them. A WITHSCORES
 reply is a ``Scored``: [member, score] pairs in RESP3, one flat array in RESP2.
@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from pyredis.commands.args import INT64_MAX, double, integer_in, syntax_error
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.data.keyspace.database import WRONGTYPE, Database
-from pyredis.data.structures.zset import NEW, SAME, ZSet
+from pyredis.data.structures.zset import NEW, SAME, Entry, ZSet
 from pyredis.engine.context import Context
 from pyredis.engine.limits import repeated_picks
 from pyredis.protocol.doubles import parse_double
@@ -121,7 +121,7 @@ def zadd(ctx: Context, key: bytes, score: bytes, member: bytes, *more: bytes) ->
     if type(zset) is not ZSet:
         if zset is not None:
             raise Error(WRONGTYPE)
-        zset = _create(ctx, key, member, 1)
+        zset = create(ctx, key, member, 1)
     elif not (zset.skiplist or (member in zset.scores and ctx.config.zset_max_listpack_entries)):
         _convert_for(ctx, zset, member)
     if not number and ctx.ks.replays_exactly:
@@ -151,7 +151,7 @@ def zincrby(ctx: Context, key: bytes, increment: bytes, member: bytes) -> Reply:
         return _add(ctx, key, (increment, member), always_incr=True)
     zset = ctx.db.write_as(key, ZSet)
     if zset is None:
-        zset = _create(ctx, key, member, 1)
+        zset = create(ctx, key, member, 1)
     return _increment(ctx, key, zset, _ANY, member, by)
 
 
@@ -180,7 +180,7 @@ def _add(ctx: Context, key: bytes, args: Sequence[bytes], *, always_incr: bool =
     if zset is None:
         if conditions.xx:
             return None if incr else 0
-        zset = _create(ctx, key, members[0], len(members))
+        zset = create(ctx, key, members[0], len(members))
     if incr:
         return _increment(ctx, key, zset, conditions, members[0], scores[0])
     added, moved = _set_scores(ctx, zset, conditions, members, scores)
@@ -189,7 +189,7 @@ def _add(ctx: Context, key: bytes, args: Sequence[bytes], *, always_incr: bool =
     return added + moved if b"CH" in options else added
 
 
-def _create(ctx: Context, key: bytes, member: bytes, count: int) -> ZSet:
+def create(ctx: Context, key: bytes, member: bytes, count: int) -> ZSet:
     """Create an empty sorted set at a missing key. The caller must add a member immediately."""
     zset = ZSet()
     config = ctx.config
@@ -246,6 +246,19 @@ def _set_scores(
         elif done != SAME:
             moved += 1
     return added, moved
+
+
+def receive(ctx: Context, key: bytes, zset: ZSet, entries: Iterable[Entry]) -> None:
+    """Give a sorted set the entries that were taken from another, and report any change."""
+    changes = 0
+    for score, member in entries:
+        if not zset.skiplist:
+            _convert_for(ctx, zset, member)
+        if not score and ctx.ks.replays_exactly:
+            score = 0.0
+        changes += zset.add(member, score) != SAME
+    if changes:
+        ctx.db.changed(key, "zadd", changes)
 
 
 def _convert_for(ctx: Context, zset: ZSet, member: bytes) -> None:

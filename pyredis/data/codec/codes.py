@@ -55,6 +55,8 @@ COMPACT_HASH_LISTPACK_SHARED: Final = 30
 COMPACT_HASH: Final = 31
 COMPACT_HASH_SHARED: Final = 32
 COMPRESSED_BITMAP: Final = 33
+SET_TTLS_LISTPACK: Final = 34
+SET_TTLS: Final = 35
 
 
 NEWER_TYPES: Final = {
@@ -63,6 +65,8 @@ NEWER_TYPES: Final = {
     STREAM_4: (13, "a stream with idempotent producers"),
     STREAM_5: (14, "a stream with released entries"),
     ARRAY: (14, "an array"),
+    SET_TTLS: (17, "set member TTLs"),
+    SET_TTLS_LISTPACK: (17, "set member TTLs"),
 }
 """The types whose content older versions cannot express: the first version, and what it added."""
 

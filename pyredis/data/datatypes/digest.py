@@ -33,9 +33,13 @@ class Digest:
 
     def xor_pair(self, name: bytes, content: bytes, marker: bytes = b"") -> None:
         """Add one element of an unordered mapping, with an optional marker."""
+        self.xor_row((name, content), marker)
+
+    def xor_row(self, parts: tuple[bytes, ...], marker: bytes) -> None:
+        """Add one element of an unordered collection, with a marker unless that is empty."""
         element = Digest()
-        element.mix(name)
-        element.mix(content)
+        for part in parts:
+            element.mix(part)
         if marker:
             element.xor(marker)
         self.xor(element.value)

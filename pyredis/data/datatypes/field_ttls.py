@@ -1,26 +1,33 @@
-"""The RDB encoding of hashes with field expiration (Redis 7.4).
+"""The RDB encoding of hashes whose fields have TTLs (Redis 7.4), and of such sets (Redis 8.12).
 
-As for other hashes, there is a large (hashtable) and a small (listpack) type. Both begin with the
-earliest *deadline* (expiration time, as a Unix time in ms) in 8 little-endian bytes, or 0 if there
-is none:
+As for other collections, there is a large (hashtable) and a small (listpack) type. Both begin with
+the earliest *deadline* (expiration time, as a Unix time in ms) in 8 little-endian bytes, or 0 if
+there is none. A *row* is a field and its value, or a set's member:
 
-    large   number of fields; for each, a TTL encoded as a length, the field, and its value.
+    large   number of rows; for each, a TTL encoded as a length, and the row.
             The TTL is 0 for none, else deadline - earliest deadline + 1
-    small   a listpack of (field, value, deadline) triples, sorted by deadline; fields without
+    small   a listpack of rows, each followed by its deadline, sorted by deadline; rows without
             a deadline have 0 and come last
 
-Older RDB versions cannot represent such a hash. It is therefore always written with these types,
+Older RDB versions cannot represent such a value. It is therefore always written with these types,
 regardless of the file's version, and older servers refuse to load it.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final
 
 from pyredis.data.codec import blocks, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.keyed import Keyed
 from pyredis.data.structures.limits import Limits
+from pyredis.data.structures.sets import HASHTABLE, LISTPACK, Set
+from pyredis.data.structures.weight import object_bytes
+from pyredis.protocol.resp import encode_command
 
+type Row = tuple[bytes, ...]
+
+_DEADLINE_BYTES: Final = 64 + 8 + 32  # the heap's tuple and slot, and the time
 _TIME_BYTES: Final = 8
 _BATCH: Final = 512
 _NEVER: Final = 1 << 64
@@ -31,34 +38,53 @@ TIME_MAX_MS: Final = (1 << 48) - 2
 """The latest field expiration time that Redis can store. Commands enforce a lower limit."""
 
 
+def deadlines_of(value: Keyed) -> Mapping[bytes, int]:
+    """Return the expiration time of each field or member that has one, as a Unix time in ms."""
+    return {} if value.deadlines is None else value.deadlines.when
+
+
+def deadlines_bytes(value: Keyed) -> int:
+    """Return the memory that the deadlines use."""
+    # Empty deadlines count as 0: HEXPIRE can create them without a write.
+    if not (deadlines := value.deadlines):
+        return 0
+    return object_bytes(deadlines) + object_bytes(deadlines.when) + len(deadlines) * _DEADLINE_BYTES
+
+
+def expiry_commands(key: bytes, value: Keyed, name: bytes, keyword: bytes) -> Iterator[bytes]:
+    """Yield the commands that restore the TTLs in a rewritten AOF."""
+    for field, when_ms in deadlines_of(value).items():
+        yield encode_command((name, key, b"%d" % when_ms, keyword, b"1", field))
+
+
 # Writing
 
 
-def encode_large(value: Hash, encoder: Encoder) -> Iterator[bytes]:
-    """Yield the RDB body of a hashtable-encoded hash with field TTLs, in chunks."""
+def encode_large(value: Keyed, rows: Iterable[Row], encoder: Encoder) -> Iterator[bytes]:
+    """Yield the RDB body of a hashtable-encoded value with TTLs, in chunks."""
     assert value.deadlines is not None
     when = value.deadlines.when
     first_ms = value.deadlines.next_ms() or 0
     yield first_ms.to_bytes(_TIME_BYTES, "little") + encode_length(len(value))
     pieces: list[bytes] = []
-    for field, content in value.fields.items():
-        when_ms = when.get(field)
-        ttl = 0 if when_ms is None else when_ms - first_ms + 1
-        pieces += (encode_length(ttl), encoder.string(field), encoder.string(content))
+    for row in rows:
+        when_ms = when.get(row[0])
+        pieces.append(encode_length(0 if when_ms is None else when_ms - first_ms + 1))
+        pieces += map(encoder.string, row)
         if len(pieces) >= _BATCH:
             yield b"".join(pieces)
             pieces.clear()
     yield b"".join(pieces)
 
 
-def encode_small(value: Hash, encoder: Encoder) -> Iterable[bytes]:
-    """Return the RDB body of a listpack-encoded hash with field TTLs, in chunks."""
+def encode_small(value: Keyed, rows: Iterable[Row], encoder: Encoder) -> Iterable[bytes]:
+    """Return the RDB body of a listpack-encoded value with TTLs, in chunks."""
     assert value.deadlines is not None
     when = value.deadlines.when
     first_ms = value.deadlines.next_ms() or 0
     entries: list[listpack.Entry] = []
-    for field in sorted(value.fields, key=lambda field: when.get(field, _NEVER)):
-        entries += (field, value.fields[field], when.get(field, 0))
+    for row in sorted(rows, key=lambda row: when.get(row[0], _NEVER)):
+        entries += (*row, when.get(row[0], 0))
     return (first_ms.to_bytes(_TIME_BYTES, "little"), encoder.string(listpack.encode(entries)))
 
 
@@ -82,19 +108,28 @@ def decode_large_early(source: Source, limits: Limits) -> Hash | None:
 
 
 def _decode_large(source: Source, limits: Limits, first_ms: int) -> Hash | None:
-    names: list[bytes] = []
-    contents: list[bytes] = []
+    strings, times = _large_rows(source, first_ms, 2)
+    return _hash_of(strings[0::2], strings[1::2], times, source, limits)
+
+
+def decode_large_set(source: Source, limits: Limits) -> Set | None:
+    """Read a hashtable-encoded set with TTLs. Return None if it is empty.
+
+    Raises Truncated if the data ends too soon, and ValueError if it is invalid.
+    """
+    members, times = _large_rows(source, int.from_bytes(source.take(_TIME_BYTES), "little"), 1)
+    return _set_of(members, times, HASHTABLE)
+
+
+def _large_rows(source: Source, first_ms: int, width: int) -> tuple[list[bytes], list[int]]:
+    """Read rows of ``width`` strings. Return all strings, and each row's deadline or 0."""
+    strings: list[bytes] = []
     times: list[int] = []
-    for _ in range(source.count(3)):
+    for _ in range(source.count(1 + width)):
         ttl = source.length()
-        names.append(source.string())
-        contents.append(source.string())
-        if ttl:
-            when_ms = first_ms + ttl - 1
-            times.append(when_ms or _INVALID_TIME)
-        else:
-            times.append(0)
-    return _hash_of(names, contents, times, source, limits)
+        strings += [source.string() for _ in range(width)]
+        times.append((first_ms + ttl - 1 or _INVALID_TIME) if ttl else 0)
+    return strings, times
 
 
 def decode_valkey(source: Source, limits: Limits) -> Hash | None:
@@ -142,22 +177,51 @@ def decode_small_early(source: Source, limits: Limits) -> Hash | None:
     made.fields = blocks.first_of_each(
         names, found[1::3], source, _FIELD, limits.hash_max_listpack_entries
     )
-    times = list(map(int, found[2::3]))
-    order = [when_ms or _NEVER for when_ms in times]
-    if source.strict and order != sorted(order):
-        source.report_inconsistency("hash fields are not sorted by expiration time")
     made.hashtable = len(made.fields) > limits.hash_max_listpack_entries
     made.expect_deadlines()
-    return _with_deadlines(made, names, times)
+    return _with_deadlines(made, names, _small_times(found[2::3], source))
 
 
-def _with_deadlines(made: Hash, names: Sequence[bytes], times: list[int]) -> Hash | None:
-    if not made.fields:
+def decode_small_set(source: Source, limits: Limits) -> Set | None:
+    """Read a listpack-encoded set with TTLs. Return None if it is empty.
+
+    Raises Truncated if the data ends too soon, and ValueError if it is invalid.
+    """
+    source.take(_TIME_BYTES)
+    found = blocks.texts(source, 2)
+    if len(found) % 2:
+        raise ValueError("set member without an expiration time")
+    form = LISTPACK if len(found) <= 2 * limits.set_max_listpack_entries else HASHTABLE
+    return _set_of(found[0::2], _small_times(found[1::2], source), form)
+
+
+def _small_times(texts: Sequence[bytes], source: Source) -> list[int]:
+    times = list(map(int, texts))
+    order = [when_ms or _NEVER for when_ms in times]
+    if source.strict and order != sorted(order):
+        source.report_inconsistency("fields or members are not sorted by expiration time")
+    return times
+
+
+def _set_of(members: Sequence[bytes], times: list[int], form: int) -> Set | None:
+    made = Set()
+    made.members = dict.fromkeys(members)
+    made.form = form
+    if len(made.members) != len(members):
+        raise ValueError("set with a duplicate member")
+    made.expect_deadlines()
+    return _with_deadlines(made, members, times)
+
+
+def _with_deadlines[Made: Keyed](
+    made: Made, names: Sequence[bytes], times: list[int]
+) -> Made | None:
+    if not made:
         return None
     if not 0 <= min(times) <= max(times) <= TIME_MAX_MS:
-        raise ValueError("hash field with an invalid expiration time")
+        raise ValueError("field or member with an invalid expiration time")
     first = dict(zip(reversed(names), reversed(times), strict=True))
-    for field in made.fields:
-        if first[field]:
-            made.set_deadline(field, first[field])
+    for name in made.listing():
+        if first[name]:
+            made.set_deadline(name, first[name])
     return made

@@ -13,23 +13,16 @@ from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_c
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
-from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest
 
-_DEADLINE_BYTES: Final = 64 + 8 + 32  # the heap's tuple and slot, and the time
 _TTL_MARKER: Final = b"!!hexpire!!"
 
 
 def _flat(value: Hash) -> Iterator[bytes]:
     """Iterate over field, value, field, value, and so on."""
     return chain.from_iterable(value.fields.items())
-
-
-def _deadlines(value: Hash) -> Mapping[bytes, int]:
-    """Return the expiration time of each field that has one, as a Unix time in ms."""
-    return {} if value.deadlines is None else value.deadlines.when
 
 
 def _is_listpackex(value: Hash) -> bool:
@@ -94,27 +87,23 @@ class HashType(CollectionType[Hash]):
     }
 
     def digest(self, value: Hash, digest: Digest) -> None:
-        deadlines = () if digest.release.product == "valkey" else _deadlines(value)
+        deadlines = () if digest.release.product == "valkey" else field_ttls.deadlines_of(value)
         for field, content in value.fields.items():
             digest.xor_pair(field, content, _TTL_MARKER if field in deadlines else b"")
 
     def undigested_state(self, value: Hash) -> tuple[object, ...]:
-        deadlines = _deadlines(value)
+        deadlines = field_ttls.deadlines_of(value)
         return (sorted(deadlines.items()),) if deadlines else ()
 
     def frame_bytes(self, value: Hash) -> int:
         size = instance_bytes(Hash) + object_bytes(value.fields) + index_bytes(value.index)
-        # Empty deadlines count as 0: querying a field's TTL can create them without a write.
-        if deadlines := value.deadlines:
-            size += object_bytes(deadlines) + object_bytes(deadlines.when)
-            size += len(deadlines.when) * _DEADLINE_BYTES
-        return size
+        return size + field_ttls.deadlines_bytes(value)
 
     def columns(self, value: Hash) -> tuple[Iterable[bytes], ...]:
         return value.fields, value.fields.values()
 
     def rdb_type(self, value: Hash, version: int) -> int:
-        if _deadlines(value):
+        if field_ttls.deadlines_of(value):
             # In any version, or the TTLs would be lost. Older servers refuse these types.
             return codes.HASH_TTLS if value.hashtable else codes.HASH_TTLS_LISTPACK
         if version >= codes.VERSION_FIELD_TTLS and _is_listpackex(value):
@@ -128,9 +117,9 @@ class HashType(CollectionType[Hash]):
 
     def encode(self, value: Hash, kind: int, encoder: Encoder) -> Iterator[bytes]:
         if kind == codes.HASH_TTLS:
-            yield from field_ttls.encode_large(value, encoder)
+            yield from field_ttls.encode_large(value, value.fields.items(), encoder)
         elif kind == codes.HASH_TTLS_LISTPACK:
-            yield from field_ttls.encode_small(value, encoder)
+            yield from field_ttls.encode_small(value, value.fields.items(), encoder)
         elif kind == codes.HASH_LISTPACK:
             yield encoder.string(listpack.encode(_flat(value)))
         else:
@@ -139,8 +128,7 @@ class HashType(CollectionType[Hash]):
 
     def commands(self, key: bytes, value: Hash) -> Iterator[bytes]:
         yield from batched_commands(b"HMSET", key, _flat(value), 2)
-        for field, when_ms in _deadlines(value).items():
-            yield encode_command((b"HPEXPIREAT", key, b"%d" % when_ms, b"FIELDS", b"1", field))
+        yield from field_ttls.expiry_commands(key, value, b"HPEXPIREAT", b"FIELDS")
 
     def to_json(self, value: Hash, text: Text) -> dict[str, str]:
         return {text(field): text(content) for field, content in value.fields.items()}

@@ -201,6 +201,8 @@ class PackedSet(Packed):
         members = value.members
         if value.form == HASHTABLE or value.index is not None or not members:
             return None
+        if value.deadlines is not None:
+            return None
         if value.form == INTSET:
             return PackedIntegers.of(value, stamp)
         if len(members) > ELEMENTS_MAX or is_integer(next(iter(members))):

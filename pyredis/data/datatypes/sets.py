@@ -1,4 +1,4 @@
-"""Saving, loading, copying and measuring sets (``structures/sets.py``)."""
+"""Saving, loading, copying and measuring sets. Their TTLs are in ``field_ttls.py``."""
 
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby
@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.legacy import decode_intset, encode_intset
+from pyredis.data.datatypes import field_ttls
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.sets import HASHTABLE, INTSET, LISTPACK, Set
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest
 
 _INTSET_MAX: Final = 1 << 30
+_TTL_MARKER: Final = b"!!sexpire!!"
 
 
 def _decode_set(source: Source, limits: Limits) -> Set | None:
@@ -68,26 +70,44 @@ class SetType(CollectionType[Set]):
         codes.SET: _decode_set,
         codes.SET_INTSET: _decode_intset,
         codes.SET_LISTPACK: _decode_set_listpack,
+        codes.SET_TTLS: field_ttls.decode_large_set,
+        codes.SET_TTLS_LISTPACK: field_ttls.decode_small_set,
     }
 
     def digest(self, value: Set, digest: Digest) -> None:
+        deadlines = field_ttls.deadlines_of(value)
         for member in value.members:
-            digest.xor(member)
+            if member in deadlines:
+                digest.xor_row((member,), _TTL_MARKER)
+            else:
+                digest.xor(member)
+
+    def undigested_state(self, value: Set) -> tuple[object, ...]:
+        deadlines = field_ttls.deadlines_of(value)
+        return (sorted(deadlines.items()),) if deadlines else ()
 
     def frame_bytes(self, value: Set) -> int:
-        return instance_bytes(Set) + object_bytes(value.members) + index_bytes(value.index)
+        size = instance_bytes(Set) + object_bytes(value.members) + index_bytes(value.index)
+        return size if value.deadlines is None else size + field_ttls.deadlines_bytes(value)
 
     def columns(self, value: Set) -> tuple[Iterable[bytes], ...]:
         return (value.members,)
 
     def rdb_type(self, value: Set, version: int) -> int:
+        if value.deadlines:
+            # In any version, or the TTLs would be lost. Older servers refuse these types.
+            return codes.SET_TTLS if value.form == HASHTABLE else codes.SET_TTLS_LISTPACK
         if value.form == INTSET:
             return codes.SET_INTSET
         is_listpack = value.form == LISTPACK and version >= codes.VERSION_SET_LISTPACK
         return codes.SET_LISTPACK if is_listpack else codes.SET
 
     def encode(self, value: Set, kind: int, encoder: Encoder) -> Iterator[bytes]:
-        if kind == codes.SET_INTSET:
+        if kind == codes.SET_TTLS:
+            yield from field_ttls.encode_large(value, zip(value.members), encoder)
+        elif kind == codes.SET_TTLS_LISTPACK:
+            yield from field_ttls.encode_small(value, zip(value.members), encoder)
+        elif kind == codes.SET_INTSET:
             yield encoder.string(encode_intset(map(int, value.members)))
         elif kind == codes.SET_LISTPACK:
             yield encoder.string(listpack.encode(value.members))
@@ -95,8 +115,9 @@ class SetType(CollectionType[Set]):
             yield encode_length(len(value))
             yield from encoder.strings(value.members)
 
-    def commands(self, key: bytes, value: Set) -> Iterable[bytes]:
-        return batched_commands(b"SADD", key, value.members)
+    def commands(self, key: bytes, value: Set) -> Iterator[bytes]:
+        yield from batched_commands(b"SADD", key, value.members)
+        yield from field_ttls.expiry_commands(key, value, b"SPEXPIREAT", b"MEMBERS")
 
     def to_json(self, value: Set, text: Text) -> list[str]:
         return list(map(text, value.members))

@@ -1,27 +1,47 @@
-"""Lazy expiry of hash fields: an expired field is invisible, and is deleted when accessed.
+"""Lazy expiry of hash fields and set members: an expired one is invisible, and deleted on access.
+
+Both work alike, so here a *field* is also a set's member. ``KINDS`` has the words that differ.
 
 A field is expired ("past") when ``now > deadline``. As with keys, the handling depends on the role.
-A primary deletes the field, emits `hexpired` and propagates an HDEL per field. If that empties the
-hash, it deletes the key too (event `del`, propagated by the same HDEL). A replica only hides the
-field and waits for the primary's HDEL. Commands from the primary ignore expiry.
+A primary deletes the field, emits `hexpired` or `sexpired`, and propagates an HDEL or SREM per
+field. If that empties the collection, it deletes the key too (event `del`, propagated by the same
+command). A replica only hides the field and waits for its primary. Commands from the primary ignore
+expiry.
 
-Most commands delete only the fields that they name; `sampled` and `delete_all_expired` delete all
-that have expired. Commands that list a hash skip expired fields but leave them for the active
-expire cycle. As in Redis, HLEN therefore includes expired fields, and a hash can exist although all
-of its fields have expired.
+Most commands delete only the fields that they name. Commands that list a collection skip expired
+fields but leave them for the active expire cycle. As in Redis, HLEN and SCARD therefore include
+expired fields, and a key can exist although all of its fields have expired. A write that depends on
+the whole collection first deletes all of them (`purged`), or a replica would get another result.
 
 Cost: O(1) to check a field and O(log n) to delete it.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from pyredis.data.structures.hashes import Hash
+from pyredis.data.structures.keyed import Keyed
+from pyredis.data.structures.sets import Set
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
 
 NO_FIELDS: frozenset[bytes] = frozenset()
+
+
+class Kind(NamedTuple):
+    """The names that a type uses in the commands and events for the TTLs of its fields."""
+
+    noun: str
+    keyword: bytes
+    letter: str  # begins its commands and events, as in HPEXPIREAT and "hexpired"
+    removal: bytes  # the command that deletes fields; its event has the same name
+
+
+KINDS: Final[dict[type[Keyed], Kind]] = {
+    Hash: Kind("field", b"FIELDS", "h", b"HDEL"),
+    Set: Kind("member", b"MEMBERS", "s", b"SREM"),
+}
 
 
 def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None:
@@ -32,11 +52,11 @@ def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None
 
 
 def remove_expired(
-    db: Database, key: bytes, value: Hash, fields: Iterable[bytes]
+    db: Database, key: bytes, value: Keyed, fields: Iterable[bytes]
 ) -> frozenset[bytes]:
     """Return those of ``fields`` that have expired, deleting them if this server may expire data.
 
-    On a replica they stay in the hash. If the last field is deleted, so is the key.
+    On a replica they stay in the collection. If the last field is deleted, so is the key.
     """
     ks = db.ks
     if value.deadlines is None or ks.ignore_expiry or ks.shows_expired:
@@ -54,64 +74,87 @@ def remove_expired(
     return frozenset(past)
 
 
+def has_expired(db: Database, key: bytes, value: Keyed) -> bool:
+    """Return whether the running command must treat any field as expired."""
+    ks = db.ks
+    if value.deadlines is None or ks.ignore_expiry or ks.shows_expired:
+        return False
+    if not value.deadlines.is_due(ks.now_ms - 1):
+        return False
+    ks.note_seen_expired(db, key)
+    return True
+
+
+def without_expired(db: Database, key: bytes, value: Keyed, fields: list[bytes]) -> list[bytes]:
+    """Return those of ``fields`` that have not expired, leaving the collection as it is."""
+    if value.deadlines is None or not has_expired(db, key, value):
+        return fields
+    when = value.deadlines.when
+    now_ms = db.ks.now_ms
+    return [field for field in fields if when.get(field, now_ms) >= now_ms]
+
+
 def unexpired(db: Database, key: bytes, value: Hash) -> dict[bytes, bytes]:
     """Return the unexpired fields, leaving the hash as is. O(n) if any has expired, else O(1)."""
-    deadlines = value.deadlines
-    if deadlines is None or db.ks.ignore_expiry or db.ks.shows_expired:
-        return value.fields
-    next_ms = deadlines.next_ms()
-    now_ms = db.ks.now_ms
-    if next_ms is None or next_ms >= now_ms:
-        return value.fields
-    db.ks.note_seen_expired(db, key)
-    when = deadlines.when
-    return {
-        field: content
-        for field, content in value.fields.items()
-        if when.get(field, now_ms) >= now_ms
-    }
+    fields = value.fields
+    if value.deadlines is None or not has_expired(db, key, value):
+        return fields
+    return {field: fields[field] for field in without_expired(db, key, value, list(fields))}
 
 
-def sampled(db: Database, key: bytes, value: Hash) -> Hash | None:
-    """Return a hash without expired fields for random sampling, or None if no field is left.
+def living[Collection: Keyed](db: Database, key: bytes, value: Collection) -> Collection:
+    """Return the collection, or in O(n) a copy without the fields that have expired."""
+    if not has_expired(db, key, value):
+        return value
+    clone = cast(Collection, value.copy())
+    for field in clone.expect_deadlines().due(db.ks.now_ms - 1, len(clone)):
+        clone.remove(field)
+    return clone
+
+
+def purged[Collection: Keyed](db: Database, key: bytes, value: Collection) -> Collection | None:
+    """Delete all expired fields before a write. Return the collection, or None if it is gone.
+
+    As with an expired key, a writable replica does so too.
+    """
+    if has_expired(db, key, value):
+        delete_all_expired(db, key)
+    return value or None
+
+
+def sampled[Collection: Keyed](db: Database, key: bytes, value: Collection) -> Collection | None:
+    """Return a collection without expired fields for random sampling, or None if none is left.
 
     A primary deletes the expired fields; a server that may not expire data returns a filtered copy.
     """
-    alive = unexpired(db, key, value)
-    if alive is value.fields:
+    if value.deadlines is None:
         return value
-    if db.ks.may_expire:
-        delete_expired(db, key, value, [field for field in value.fields if field not in alive])
-    else:
-        other = Hash()
-        other.fields = dict(alive)
-        other.hashtable = value.hashtable
-        value = other
-    return value if value.fields else None
+    return purged(db, key, value) if db.ks.may_expire else living(db, key, value) or None
 
 
-def delete_expired(db: Database, key: bytes, value: Hash, fields: Sequence[bytes]) -> None:
-    """Delete expired fields and propagate an HDEL for each; delete the key if the hash is empty."""
+def delete_expired(db: Database, key: bytes, value: Keyed, fields: Sequence[bytes]) -> None:
+    """Delete expired fields and propagate that for each; delete the key if no field is left."""
     ks = db.ks
+    kind = KINDS[type(value)]
     for field in fields:
         value.remove(field)
-        ks.propagate(db.index, (b"HDEL", key, field), is_side_effect=True)
+        ks.propagate(db.index, (kind.removal, key, field), is_side_effect=True)
     ks.expired_fields += len(fields)
-    db.changed(key, "hexpired", 0, fields)
-    if not value.fields:
+    db.changed(key, kind.letter + "expired", 0, fields)
+    if not value:
         db.remove(key)
         db.changed(key, "del", 0)
 
 
 def delete_all_expired(db: Database, key: bytes) -> None:
-    """Delete the expired fields of a key, if it is a hash that has any."""
+    """Delete the expired fields of a key, if it has any."""
     value = db.data.get(key)
-    if type(value) is Hash and value.deadlines is not None:
-        fields = value.deadlines.due(db.ks.now_ms - 1, len(value.fields))
+    if isinstance(value, Keyed) and value.deadlines is not None:
+        fields = value.deadlines.due(db.ks.now_ms - 1, len(value))
         if fields:
             delete_expired(db, key, value, fields)
 
 
 def count_volatile(db: Database) -> int:
-    """Return the number of hashes that have fields with a TTL. O(such hashes)."""
+    """Return the number of keys that have fields with a TTL. O(such keys)."""
     return sum(1 for key in db.field_deadlines.when if db.data[key].deadlines)

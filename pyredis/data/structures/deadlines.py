@@ -6,8 +6,8 @@ with the dict. A stale entry is dropped when it reaches the top, or when the hea
 the stale entries may take more memory than the others. Every change therefore costs amortized
 O(log n), and none searches the heap.
 
-Used for hash field expiration, for the keys whose hashes have expiring fields, and for the timeouts
-of blocked clients.
+Used for the TTLs of hash fields and set members, for the keys that have such TTLs, and for the
+timeouts of blocked clients.
 """
 
 from heapq import heapify, heappop, heappush

@@ -3,17 +3,13 @@
 The fields are stored in a dict. The `hashtable` flag determines what OBJECT ENCODING reports. It is
 set permanently once a field, a value or the number of fields exceeds the listpack limits.
 
-A field may have a *deadline*, its expiration time (HEXPIRE). The `deadlines` structure is created
-for the first one and then kept, so only hashes that use field expiration pay for it. This module
-only stores deadlines: an expired field remains an ordinary field until
-`pyredis.data.keyspace.field_expiry` removes it. Overwriting a field clears its deadline by default.
+A field may have a deadline (see ``keyed.py``). Overwriting the field clears it by default.
 
 All methods are O(1) unless stated otherwise.
 """
 
 from collections.abc import Mapping, Sequence
 
-from pyredis.data.structures.deadlines import Deadlines
 from pyredis.data.structures.keyed import Keyed
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.weight import weight, weights
@@ -22,14 +18,13 @@ from pyredis.data.structures.weight import weight, weights
 class Hash(Keyed):
     """A hash. Read `fields` directly, but modify it only through the methods."""
 
-    __slots__ = ("deadlines", "fields", "hashtable")
+    __slots__ = ("fields", "hashtable")
 
     def __init__(self) -> None:
         """Create an empty hash."""
-        self.index = self.payload = None
+        self.index = self.payload = self.deadlines = None
         self.fields: dict[bytes, bytes] = {}
         self.hashtable = False
-        self.deadlines: Deadlines[bytes] | None = None
 
     @classmethod
     def of(cls, fields: Mapping[bytes, bytes], limits: Limits) -> Hash:
@@ -133,30 +128,6 @@ class Hash(Keyed):
         if self.deadlines is not None:
             self.deadlines.discard(field)
         return True
-
-    # Deadlines
-
-    def deadline(self, field: bytes) -> int | None:
-        """Return the expiration time of a field as Unix time in ms, or None if it has none."""
-        return None if self.deadlines is None else self.deadlines.when.get(field)
-
-    def expect_deadlines(self) -> None:
-        """Switch to the encoding that supports field expiration (`listpackex` for a small hash).
-
-        Redis converts before it looks at the fields, so even if no deadline is set in the end.
-        """
-        if self.deadlines is None:
-            self.deadlines = Deadlines()
-
-    def set_deadline(self, field: bytes, when_ms: int) -> None:
-        """Set the expiration time of an existing field, as Unix time in ms. O(log n)."""
-        if self.deadlines is None:
-            self.deadlines = Deadlines()
-        self.deadlines.set(field, when_ms)
-
-    def persist(self, field: bytes) -> bool:
-        """Remove the expiration time of a field; return whether it had one."""
-        return self.deadlines is not None and self.deadlines.discard(field)
 
     def elements_bytes(self) -> int:
         """Compute the memory used by fields and values, in bytes. O(n)."""

@@ -12,6 +12,8 @@ whose loop also runs in C.
     LISTPACK    few and short members; listed in insertion order
     HASHTABLE   all others
 
+A member may have a deadline (see ``keyed.py``), but not in an intset. Adding it again keeps that.
+
 All methods are O(1) unless stated otherwise.
 """
 
@@ -31,6 +33,7 @@ HASHTABLE: Final = 2
 _NAMES: Final = (b"intset", b"listpack", b"hashtable")
 
 _NESTED_MAX: Final = 100
+_INTEGER_BYTES_MAX: Final = 20
 _INTSET_MAX: Final = 1 << 30  # hard limit, regardless of the configuration
 
 _integer_like: Final = re.compile(rb"(?:0|-?[1-9][0-9]{0,18})\Z").match
@@ -50,7 +53,7 @@ class Set(Keyed):
 
     def __init__(self) -> None:
         """Create an empty set. The first `add` determines its encoding."""
-        self.index = self.payload = None
+        self.index = self.payload = self.deadlines = None
         self.members: dict[bytes, None] = {}
         self.form = INTSET
 
@@ -81,14 +84,18 @@ class Set(Keyed):
         return made
 
     def copy(self) -> Set:
-        """Return an independent set with the same members and encoding. O(n)."""
+        """Return an independent set with the same members, deadlines and encoding. O(n)."""
         clone = Set()
         clone.members = self.members.copy()
         clone.form = self.form
+        if self.deadlines is not None:
+            clone.deadlines = self.deadlines.copy()
         return clone
 
     def encoding(self, limits: Limits) -> bytes:
         """Return the encoding name reported by OBJECT ENCODING."""
+        if self.form == LISTPACK and self.deadlines is not None:
+            return b"listpackex"
         return _NAMES[self.form]
 
     def __len__(self) -> int:
@@ -100,7 +107,7 @@ class Set(Keyed):
     def add(self, members: Sequence[bytes], limits: Limits) -> int:
         """Add members; return how many are new. O(k)."""
         if self.form < HASHTABLE and len(members) > 1:
-            self._expect(members, limits)
+            self.expect(members, limits)
         held = self.members
         before = len(held)
         index = self.index
@@ -116,7 +123,7 @@ class Set(Keyed):
                     self.payload += weight(member)
         return len(held) - before
 
-    def _expect(self, members: Sequence[bytes], limits: Limits) -> None:
+    def expect(self, members: Sequence[bytes], limits: Limits) -> None:
         """Choose the encoding ahead of a bulk insert, assuming that all members are new."""
         count = len(members)
         if self.form == INTSET:
@@ -149,6 +156,14 @@ class Set(Keyed):
         if size >= limits.set_max_listpack_entries or longest > limits.set_max_listpack_value:
             self.form = HASHTABLE
 
+    def leave_intset(self, limits: Limits) -> None:
+        """Convert an intset to an encoding that can hold deadlines. O(n log n), once per set."""
+        if self.form == INTSET:
+            self.members = dict.fromkeys(self.listing())
+            fits = limits.set_max_listpack_value >= _INTEGER_BYTES_MAX
+            fits = fits and len(self.members) <= limits.set_max_listpack_entries
+            self.form = LISTPACK if fits else HASHTABLE
+
     def remove(self, member: bytes) -> bool:
         """Remove a member; return whether it was there."""
         if member not in self.members:
@@ -158,6 +173,8 @@ class Set(Keyed):
             self.index.discard(member)
         if self.payload is not None:
             self.payload -= weight(member)
+        if self.deadlines is not None:
+            self.deadlines.discard(member)
         return True
 
     def pop(self, rng: Random) -> bytes:
@@ -172,6 +189,8 @@ class Set(Keyed):
         del self.members[member]
         if self.payload is not None:
             self.payload -= weight(member)
+        if self.deadlines is not None:
+            self.deadlines.discard(member)
         return member
 
     def pop_many(self, rng: Random, count: int) -> list[bytes]:
@@ -206,6 +225,10 @@ class Set(Keyed):
             assert all(map(is_integer, self.members)), "an intset holds a string"
         if self.index is not None:
             self.index._check(self.members.keys())
+        if self.deadlines is not None:
+            assert self.form != INTSET
+            self.deadlines._check()
+            assert self.deadlines.when.keys() <= self.members.keys()
 
 
 # Set algebra. The results are iterables of distinct members, lazy where that helps.
@@ -256,7 +279,7 @@ def difference(first: Set, others: Sequence[Set]) -> Iterable[bytes]:
     Either each member is looked up in each set, or the union of the others is built first. The
     cheaper method is chosen, so the cost never exceeds O(total members).
     """
-    kept = first.listing()
+    kept = first.listing() if first.form == INTSET else first.members  # the caller may stop early
     members = [other.members for other in dict.fromkeys(others)]
     if len(first) * len(members) <= len(first) + sum(map(len, members)):
         return filter_members(kept, members, wanted=False)

@@ -7,7 +7,7 @@ mostly through admission checks (``gates.py``). An ordinary session has no such 
 none.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pyredis.base.interfaces.machine import Address, ShellConnection
@@ -87,6 +87,16 @@ class QueueSize(NamedTuple):
 _EMPTY_QUEUE: Final = QueueSize()
 
 
+class Fieldset(NamedTuple):
+    """The fields that HIMPORT PREPARE has named."""
+
+    places: dict[bytes, int]  # where each field's value stands in HIMPORT SET
+    memory_bytes: int
+
+
+_NO_FIELDSETS: Final[dict[bytes, Fieldset]] = {}  # shared, and never changed
+
+
 class ReplicaState(Protocol):
     """The state of a connected replica, as seen by code outside the replication package."""
 
@@ -127,6 +137,7 @@ class Session:
         "created_ms",
         "db",
         "dirty_exec",
+        "fieldsets",
         "follows_redirects",
         "from_primary",
         "gates",
@@ -232,7 +243,8 @@ class Session:
         self.channels: dict[bytes, bytes | None] = {}
         self.patterns: dict[bytes, bytes | None] = {}
         self.shard_channels: dict[bytes, bytes | None] = {}
-        self.names_bytes = 0  # memory used by subscriptions, watched keys and tracked prefixes
+        self.fieldsets = _NO_FIELDSETS
+        self.names_bytes = 0  # used by subscriptions, watched keys, tracked prefixes and fieldsets
         self.blocked: Blocked | None = None
         self.postponed = False  # its next command waits for a pause, measurement or script to end
         self.last_command: Entry | None = None
@@ -277,6 +289,21 @@ class Session:
         """Drop the queued commands."""
         self.multi = None
         self.multi_sizes = _EMPTY_QUEUE
+
+    def put_fieldset(self, name: bytes, fieldset: Fieldset) -> None:
+        """Add or replace a fieldset."""
+        self.drop_fieldsets([name])
+        if not self.fieldsets:
+            self.fieldsets = {}
+        self.fieldsets[name] = fieldset
+        self.names_bytes += fieldset.memory_bytes
+
+    def drop_fieldsets(self, names: Iterable[bytes] | None = None) -> int:
+        """Forget these fieldsets, or all of them, and return how many there were."""
+        found = [name for name in names or self.fieldsets if name in self.fieldsets]
+        for name in found:
+            self.names_bytes -= self.fieldsets.pop(name).memory_bytes
+        return len(found)
 
     def memory_bytes(self) -> int:
         """Estimate the client's memory use: state, input, queued commands and output. O(1).

@@ -42,13 +42,15 @@ class _Write(NamedTuple):
 
 
 def compact(db: Database, key: bytes, series: Series, changes: Changes) -> None:
-    """Finish a write: update the destinations, and free expired samples."""
+    """Finish a write: update the destinations, free expired samples, and wake TS.READ."""
+    db.signal(key)
     needed_ms = floor_ms = series.floor_ms
     destinations = series.destinations(key, db.peek)
     for name, rule in series.rules.items():
         destination = destinations.get(name)
         if update(series, rule, destination, changes):
             db.changed(name, "ts.add:dest", 0)
+            db.signal(name)
         elif destination is not None and destination.was_previewed:
             db.changed(name, "preview", 0)  # a client may have cached the open bucket
         if destination is not None:

@@ -84,7 +84,12 @@ class LabelIndex:
                     del self._keys[label]
 
     def search(self, matchers: Sequence[Matcher]) -> list[bytes]:
-        """Return the keys that meet all conditions, by testing those of the most selective one."""
+        """Return the keys that meet all conditions, by testing those of the most selective one.
+
+        Without conditions, these are all keys that have labels.
+        """
+        if not matchers:
+            return list(self._labels)
         choices = (
             [self._keys.get((matcher.name, value), ()) for value in matcher.values]
             for matcher in matchers

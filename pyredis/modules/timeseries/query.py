@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
+from math import nan
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import double
@@ -33,6 +34,14 @@ _HALVES: Final = {
     **dict.fromkeys((b"+", b"end", b"high"), 2),
 }
 """Where in its bucket each form of BUCKETTIMESTAMP puts a result, in halves of the duration."""
+
+
+class Column(NamedTuple):
+    """One of the series that ``Query.join`` combines."""
+
+    series: Series
+    latest: Sample | None
+    aggregators: list[bytes]
 
 
 class _Bucketing(NamedTuple):
@@ -87,6 +96,19 @@ class Query:
             reduced = statistic(reducer, numbers_in(values), len(values))
             combined.append((time_ms, (reduced,)))
         return combined
+
+    def join(self, columns: Sequence[Column]) -> list[Row]:
+        """Return a row for each timestamp of several series, with NaN where one has no value."""
+        tables: list[tuple[dict[int, Sequence[float]], Sequence[float]]] = []
+        for series, latest, aggregators in columns:
+            self.aggregators = aggregators
+            missing = [nan] * max(1, len(aggregators))
+            tables.append((dict(self.rows(series, latest)), missing))
+        times = sorted({time_ms for table, _ in tables for time_ms in table})
+        return [
+            (time_ms, [value for table, missing in tables for value in table.get(time_ms, missing)])
+            for time_ms in self._in_reply_order(times)[: self._count]
+        ]
 
     def _in_reply_order(self, ascending: Sequence[int]) -> Sequence[int]:
         return ascending[::-1] if self._is_reversed else ascending
@@ -159,6 +181,11 @@ def _parse_aggregators(options: Options) -> list[bytes]:
     if b"AGGREGATION" not in options:
         return []
     names, _duration = options[b"AGGREGATION"]
+    return parse_aggregators(names)
+
+
+def parse_aggregators(names: bytes) -> list[bytes]:
+    """Parse aggregators that are separated by commas. Raises Error."""
     if names.count(b",") >= AGGREGATORS_MAX:
         raise tsdb_error(f"a query cannot have more than {AGGREGATORS_MAX} aggregators")
     return [parse.aggregator(name) for name in names.split(b",")]

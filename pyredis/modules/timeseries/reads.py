@@ -5,19 +5,20 @@ from math import isnan
 from typing import Final
 
 from pyredis.engine.context import Context
-from pyredis.modules.family import FamilyCommands, info_reply
+from pyredis.modules.family import FamilyCommands, arity_error, info_reply
 from pyredis.modules.timeseries import options as parse
 from pyredis.modules.timeseries.aggregation import REDUCERS, Row
 from pyredis.modules.timeseries.compaction import preview
 from pyredis.modules.timeseries.labels import LABELS_MAX, find, parse_filter
 from pyredis.modules.timeseries.options import Grammar, Options, split_options
-from pyredis.modules.timeseries.query import RANGE_OPTIONS, Query
+from pyredis.modules.timeseries.query import RANGE_OPTIONS, Column, Query, parse_aggregators
 from pyredis.modules.timeseries.record import SeriesType
 from pyredis.modules.timeseries.samples import SAMPLE_BYTES, Sample, Samples
 from pyredis.modules.timeseries.series import Series, tsdb_error
 from pyredis.modules.timeseries.writes import existing
 from pyredis.node.context import NodeContext
 from pyredis.protocol.resp import Error, Reply, SetReply, Simple
+from pyredis.protocol.specs.registry import counted
 
 command = FamilyCommands("timeseries", since="1.0.0")
 
@@ -25,23 +26,33 @@ _KEYWORDS: Final = {*RANGE_OPTIONS, b"WITHLABELS", b"SELECTED_LABELS", b"FILTER"
 _BY_LABEL_OPTIONS: Final[Grammar] = {
     **RANGE_OPTIONS,
     b"WITHLABELS": 0,
-    b"SELECTED_LABELS": lambda at, word: word.upper() not in _KEYWORDS,
+    b"EXCLUDEEMPTY": 0,
+    b"SELECTED_LABELS": lambda at, word: word.upper() not in {*_KEYWORDS, b"EXCLUDEEMPTY"},
     b"FILTER": lambda at, word: word.upper() not in _KEYWORDS,
     b"GROUPBY": 3,
+}
+_NRANGE_OPTIONS: Final[Grammar] = {
+    **RANGE_OPTIONS,
+    b"AGGREGATION": lambda at, word: word.upper() not in RANGE_OPTIONS,  # an argument for each key
 }
 
 _SELECTION: Final = (
     "from-timestamp to-timestamp [LATEST] [FILTER_BY_TS timestamp:integer [timestamp:integer ...]] "
     "[FILTER_BY_VALUE min:double max:double]"
 )
-_AGGREGATION: Final = (
-    "[COUNT count] [ALIGN align] [AGGREGATION aggregators bucket-duration:integer] "
-    "[BUCKETTIMESTAMP bucket-timestamp] [EMPTY]"
-)
+_BUCKETS: Final = "bucket-duration:integer] [BUCKETTIMESTAMP bucket-timestamp] [EMPTY]"
+_AGGREGATION: Final = f"[COUNT count] [ALIGN align] [AGGREGATION aggregators {_BUCKETS}"
 _LABELS: Final = "labels=[WITHLABELS | SELECTED_LABELS label [label ...]]"
 _FILTER: Final = "FILTER filter [filter ...]"
 _RANGE: Final = f"key {_SELECTION} {_AGGREGATION}"
-_MRANGE: Final = f"{_SELECTION} {_LABELS} {_AGGREGATION} {_FILTER} [GROUPBY label REDUCE reducer]"
+_MRANGE: Final = (
+    f"{_SELECTION} {_LABELS} {_AGGREGATION} [EXCLUDEEMPTY] {_FILTER} [GROUPBY label REDUCE reducer]"
+)
+_NRANGE: Final = (
+    f"numkeys key [key ...] {_SELECTION} [COUNT count] [ALIGN align] "
+    f"[AGGREGATION aggregators [aggregators ...] {_BUCKETS}"
+)
+_BY_CELLS: Final = "O(N*K) for K series whose ranges hold N distinct timestamps"
 _BY_SAMPLES: Final = "O(N) if the range holds N samples"
 _BY_SERIES: Final = "O(N) if N series match the most selective filter, plus sorting the result"
 
@@ -49,15 +60,16 @@ _BY_SERIES: Final = "O(N) if N series match the most selective filter, plus sort
 # Replies
 
 
-def _number(ctx: Context, value: float) -> Reply:
+def number_reply(value: float, resp3: bool) -> Reply:
     """Return a value as Redis' module does: in RESP2 as a simple string."""
-    if ctx.resp3:
+    if resp3:
         return value
     return Simple(b"NaN" if isnan(value) else repr(value).removesuffix(".0").encode())
 
 
 def _rows(ctx: Context, rows: Sequence[Row]) -> Reply:
-    return [[time_ms, *[_number(ctx, value) for value in values]] for time_ms, values in rows]
+    resp3 = ctx.resp3
+    return [[time_ms, *[number_reply(each, resp3) for each in values]] for time_ms, values in rows]
 
 
 def _pairs(ctx: Context, labels: Iterable[tuple[bytes, bytes | None]]) -> Reply:
@@ -77,7 +89,7 @@ def _latest(ctx: Context, key: bytes, series: Series, options: Options) -> Sampl
 
 def _newest(ctx: Context, key: bytes, series: Series, options: Options) -> Reply:
     sample = _latest(ctx, key, series, options) or series.samples.last()
-    return [] if sample is None else [sample[0], _number(ctx, sample[1])]
+    return [] if sample is None else [sample[0], number_reply(sample[1], ctx.resp3)]
 
 
 @command.read("TS.GET", -2, "key [LATEST]", "O(1)")
@@ -161,6 +173,64 @@ def ts_info(ctx: Context, key: bytes, *words: bytes) -> Reply:
     return info_reply(fields)
 
 
+# Several series by key
+
+
+def _nrange(ctx: Context, name: str, words: Sequence[bytes], *, is_reversed: bool) -> Reply:
+    count = parse.natural(words[0], "numkeys must be a positive integer")
+    if not 0 < count <= len(words) - 3:
+        raise arity_error(name)
+    keys, (low, high, *rest) = words[1 : 1 + count], words[1 + count :]
+    options = split_options(rest, _NRANGE_OPTIONS)
+    aggregators: list[list[bytes]] = [[]] * count
+    if b"AGGREGATION" in options:
+        *names, duration = options[b"AGGREGATION"] or [b""]
+        if not duration.lstrip(b"-").isdigit():
+            raise tsdb_error("Couldn't parse AGGREGATION")
+        if len(names) != count:
+            raise tsdb_error("the number of AGGREGATION arguments must be equal to numkeys")
+        aggregators = list(map(parse_aggregators, names))
+        options[b"AGGREGATION"] = (names[0], duration)
+    query = Query(low, high, options, is_reversed=is_reversed)
+    columns: list[Column] = []
+    for key, own in zip(keys, aggregators, strict=True):
+        series = existing(ctx.db.read_as(key, Series))
+        columns.append(Column(series, _latest(ctx, key, series, options), own))
+    resp3 = ctx.resp3
+    return [
+        [time_ms, [number_reply(value, resp3) for value in values]]
+        for time_ms, values in query.join(columns)
+    ]
+
+
+@command.read(
+    "TS.NRANGE",
+    -5,
+    _NRANGE,
+    _BY_CELLS,
+    flags="movablekeys",
+    keys=counted("RO access", at=1),
+    since="8.10.0",
+)
+def ts_nrange(ctx: Context, *words: bytes) -> Reply:
+    """Returns a range of several time series, with a row for each timestamp, oldest first."""
+    return _nrange(ctx, "TS.NRANGE", words, is_reversed=False)
+
+
+@command.read(
+    "TS.NREVRANGE",
+    -5,
+    _NRANGE,
+    _BY_CELLS,
+    flags="movablekeys",
+    keys=counted("RO access", at=1),
+    since="8.10.0",
+)
+def ts_nrevrange(ctx: Context, *words: bytes) -> Reply:
+    """Returns a range of several time series, with a row for each timestamp, newest first."""
+    return _nrange(ctx, "TS.NREVRANGE", words, is_reversed=True)
+
+
 # Series by label
 
 
@@ -201,6 +271,37 @@ def ts_queryindex(ctx: NodeContext, *expressions: bytes) -> Reply:
     return SetReply(_readable(ctx, find(ctx.db, parse_filter(expressions))))
 
 
+@command.read(
+    "TS.QUERYLABELS",
+    -2,
+    f"subtype=<LABELS | VALUES label> [{_FILTER}]",
+    f"{_BY_SERIES}. Without a filter, all series match",
+    keys=(),
+    since="8.10.0",
+)
+def ts_querylabels(ctx: NodeContext, subtype: bytes, *words: bytes) -> Reply:
+    """Returns the names of the labels, or the values of one, of the series that match a filter."""
+    label = None
+    if subtype.upper() == b"VALUES":
+        if not words:
+            raise arity_error("TS.QUERYLABELS")
+        label, words = words[0], words[1:]
+    elif subtype.upper() != b"LABELS":
+        raise tsdb_error("unknown subtype, must be one of LABELS|VALUES")
+    if words and words[0].upper() != b"FILTER":
+        raise tsdb_error("unknown argument, expected FILTER")
+    if len(words) == 1:
+        raise tsdb_error("FILTER given with no filter expressions")
+    found: set[bytes] = set()
+    for key in _readable(ctx, find(ctx.db, parse_filter(words[1:]) if words else ())):
+        labels = ctx.db.data[key].labels
+        if label is None:
+            found.update(labels)
+        elif label in labels:
+            found.add(labels[label])
+    return SetReply(sorted(found))
+
+
 @command.read("TS.MGET", -3, f"[LATEST] {_LABELS} {_FILTER}", _BY_SERIES, keys=())
 def ts_mget(ctx: NodeContext, *words: bytes) -> Reply:
     """Returns the newest sample of each time series whose labels match a filter."""
@@ -221,11 +322,14 @@ def _mrange(ctx: NodeContext, words: Sequence[bytes], *, is_reversed: bool) -> R
     entries = {}
     for key, series in _select(ctx, options).items():
         rows = query.rows(series, _latest(ctx, key, series, options))
-        entries[key] = [_labels(ctx, series.labels, options), *details, _rows(ctx, rows)]
+        if rows or b"EXCLUDEEMPTY" not in options:
+            entries[key] = [_labels(ctx, series.labels, options), *details, _rows(ctx, rows)]
     return _by_name(ctx, entries)
 
 
 def _grouped(ctx: NodeContext, query: Query, options: Options) -> Reply:
+    if b"EXCLUDEEMPTY" in options:
+        raise tsdb_error("EXCLUDEEMPTY is not allowed with GROUPBY")
     label, keyword, name = options[b"GROUPBY"]
     if keyword.upper() != b"REDUCE":
         raise tsdb_error("Couldn't parse GROUPBY")

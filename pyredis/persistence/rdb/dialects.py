@@ -17,7 +17,7 @@ its product's dialect, for as long as every type and opcode in it is known.
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from pyredis.data.codec.codes import VERSION_FIELD_TTLS
+from pyredis.data.codec.codes import ARRAY, VERSION_FIELD_TTLS
 from pyredis.data.datatypes.field_ttls import decode_valkey
 from pyredis.data.datatypes.registry import DECODERS
 from pyredis.persistence.rdb.format import (
@@ -65,7 +65,10 @@ _REDIS: Final = Dialect(
 )
 _EARLY: Final = Dialect(
     decoding(
-        {**DECODERS, _HASH_TTLS: decode_valkey},
+        {
+            **{kind: decoder for kind, decoder in DECODERS.items() if kind <= ARRAY},
+            _HASH_TTLS: decode_valkey,
+        },
         {
             6: "a module value in the pre-release format",
             30: "a JSON document (Dragonfly)",

@@ -40,6 +40,7 @@ _BLOCKS: Final = {
     codes.ZSET_LISTPACK: "Zset listpack",
     codes.LIST_OF_NODES: "Listpack",
     codes.SET_LISTPACK: "Set listpack",
+    codes.SET_TTLS_LISTPACK: "Set listpack",
     codes.HASH_TTLS_LISTPACK_EARLY: "Hash listpack",
     codes.HASH_TTLS_LISTPACK: "Hash listpack",
 }  # the names used in Redis' "integrity check failed" messages

@@ -75,7 +75,8 @@ SEARCH: Final = Family(
     module="search",
     stored_name="",
     prefix="FT.",
-    reads=f"SEARCH AGGREGATE CURSOR INFO _LIST TAGVALS GET MGET CONFIG {UNSUPPORTED_SEARCH}",
+    reads="SEARCH AGGREGATE CURSOR INFO _LIST ALIASLIST TAGVALS GET MGET CONFIG "
+    + UNSUPPORTED_SEARCH,
     writes="CREATE ALTER DROPINDEX DROP ALIASADD ALIASUPDATE ALIASDEL _CREATEIFNX _ALTERIFNX "
     "_DROPINDEXIFX _DROPIFX _ALIASADDIFNX _ALIASDELIFX DEL",
 )
@@ -84,6 +85,7 @@ SEARCH: Final = Family(
 IRREGULAR_CATEGORIES: Final[dict[str, tuple[str, ...]]] = {
     **dict.fromkeys(VECTOR_SETS.commands(), ()),
     **dict.fromkeys(("VADD", "VREM", "VSETATTR"), ("write",)),
+    "TS.READ": ("timeseries", "read", "slow", "blocking"),
     "FT.INFO": ("search",),
     **dict.fromkeys(
         ("FT.DROPINDEX", "FT.DROP", "FT._DROPINDEXIFX", "FT._DROPIFX"),
@@ -161,7 +163,8 @@ FAMILIES: Final = (
         module="timeseries",
         stored_name="TSDB-TYPE",
         prefix="TS.",
-        reads="GET RANGE REVRANGE INFO QUERYINDEX MGET MRANGE MREVRANGE",
+        reads="GET RANGE REVRANGE NRANGE NREVRANGE READ INFO QUERYINDEX QUERYLABELS MGET MRANGE "
+        "MREVRANGE",
         writes="CREATE ALTER ADD MADD INCRBY DECRBY DEL CREATERULE DELETERULE",
     ),
     SEARCH,

@@ -366,7 +366,7 @@ def _token(word: Word, behind: Sequence[Node], top: bool) -> tuple[Argument, int
     while values < len(behind) and _is_value(behind[values]):
         values += 1
     if values and word.mark.name:
-        children = (*_build([word]), *_build(behind[:values]))
+        children = (*_build([Word(token)]), *_build(behind[:values]))
         return Argument(word.mark.name, "block", children=children), values
     if values > 1 and token not in _OWN_VALUE_ONLY:
         taken = values if top else len(behind)

@@ -219,9 +219,6 @@ def test_only_records_and_data_commands_know_the_classes_of_values() -> None:
         for alias in node.names
         if homes.get(node.module or "") == alias.name
     }
-    # These implement or report field TTLs, a feature of hashes alone.
-    field_ttls = (
-        *("data/keyspace/database", "data/keyspace/field_expiry"),
-        *("persistence/rdb/reader", "tools/files/rdb_view"),
-    )
-    assert users == {(f"pyredis/{name}.py", "Hash") for name in field_ttls}
+    # These know the two types whose elements can have TTLs.
+    expiry, reader = "pyredis/data/keyspace/field_expiry.py", "pyredis/persistence/rdb/reader.py"
+    assert users == {(expiry, "Hash"), (expiry, "Set"), (reader, "Hash")}

@@ -112,7 +112,7 @@ def test_hrandfield_deletes_expired_fields_first(partly_expired: EngineClient) -
     assert client("EXISTS", "h") == 0
 
 
-def test_hrandfield_deletes_in_the_order_of_the_hash(client: EngineClient) -> None:
+def test_hrandfield_deletes_in_a_reproducible_order(client: EngineClient) -> None:
     fields = "qwertyuiopas"
     for field in fields:
         client("HSET", "h", field, 1)
@@ -120,7 +120,7 @@ def test_hrandfield_deletes_in_the_order_of_the_hash(client: EngineClient) -> No
     client.clock.advance(11)
     _, propagated = Observer(client).after("HRANDFIELD", "h")
     deletions = [command for command in propagated if "HDEL" in command]
-    assert deletions == [f"0:HDEL h {field}" for field in fields]
+    assert deletions == [f"0:HDEL h {field}" for field in sorted(fields)]
 
 
 def test_sort_by_an_expired_field_deletes_it(client: EngineClient) -> None:

@@ -38,6 +38,7 @@ def new_guest(rules: str) -> EngineClient:
         "FT.ALIASADD mine pay",
         "FT.ALIASUPDATE wages news",
         "FT.ALIASDEL wages",
+        "FT.ALIASLIST pay",
         "FT.CREATE wages PREFIX 1 news: SCHEMA topic TAG",
         # The size of this index would answer any question about the forbidden keys.
         "FT.CREATE probe PREFIX 1 pay: FILTER @amount>5000 SCHEMA grade TAG",

@@ -134,6 +134,8 @@ def test_an_alias_can_be_moved_and_removed(library: EngineClient) -> None:
     assert is_error(send(library, "FT.ALIASADD shelf few"), "Alias already exists")
     send(library, "FT.ALIASUPDATE shelf few")
     assert send(library, "FT.SEARCH shelf * LIMIT 0 0") == [1]
+    assert [send(library, f"FT.ALIASLIST {name}") for name in ("books", "few")] == [[], [b"shelf"]]
+    assert is_error(send(library, "FT.ALIASLIST shelf"), "Index not found")
     send(library, "FT.ALIASDEL shelf")
     assert is_error(send(library, "FT.SEARCH shelf *"), "Index not found")
 

@@ -43,13 +43,18 @@ _SCRIPTS: Final = {family: example.script for family, example in EXAMPLES.items(
     "hash": """HSET {k} a 1 b 2 c 3; HPEXPIRE {k} 5 FIELDS 1 a; HSETEX {k} FNX PX 3 FIELDS 1 d 1;
         HGETEX {k} PX 9 FIELDS 2 b c; HINCRBY {k} a 1; HINCRBYFLOAT {k} b 0.1; HSETNX {k} d 2;
         HSETEX {k} FXX KEEPTTL FIELDS 1 c 1; HPERSIST {k} FIELDS 1 b; HGETDEL {k} FIELDS 1 c;
-        HRANDFIELD {k} 2; COPY {k} {k}2 REPLACE; RENAMENX {k}2 {k}""",
+        HRANDFIELD {k} 2; COPY {k} {k}2 REPLACE; RENAMENX {k}2 {k};
+        HIMPORT PREPARE one b a; HIMPORT SET {k} one 1 2""",
     "string": """SET {k} 1 PX 5; SET {k} 2 IFEQ 1 KEEPTTL; INCRBYFLOAT {k} 1; GETEX {k} PX 2;
         MSETEX 2 {k} 1 {k}2 2 NX PX 3; APPEND {k} 1; DELIFEQ {k}2 2; DELEX {k} IFNE 1""",
     "hyperloglog": """PFADD {k} a b c; PFADD {k}2 c d e f; PFCOUNT {k}; PFMERGE {k} {k}2;
         PFADD {k} 1 2 3 4 5 6; PFCOUNT {k} {k}2; PFDEBUG TODENSE {k}2; DEL {k}""",
     "set": """SADD {k} 3 1 2 7; SADD {k}2 a b 1; SMOVE {k}2 {k} a; SPOP {k} 2; SREM {k} a;
-        SDIFFSTORE {k}2 {k}2 {k}; SORT {k} BY nosort LIMIT 0 2 STORE {k}3""",
+        SDIFFSTORE {k}2 {k}2 {k}; SORT {k} BY nosort LIMIT 0 2 STORE {k}3;
+        SADDEX {k} PX 3 MEMBERS 3 a b 1; SPEXPIRE {k} 9 LT MEMBERS 2 a 7; SMOVE {k} {k}2 a;
+        SUNIONSTORE {k}3 {k} {k}2; SADD {k} b; SINTERSTORE {k}2 {k} {k}3; SMEMBERS {k};
+        SPERSIST {k} MEMBERS 1 1; SADDEX {k}3 MXX KEEPTTL MEMBERS 1 b;
+        SORT {k}3 ALPHA STORE {k}2""",
     "sorted-set": """ZADD {k} 0 a 0 b 1 c 2 d; SORT {k} ALPHA; ZINCRBY {k} 0.1 e;
         ZUNIONSTORE {k}2 2 {k} {k}2 WEIGHTS 1 2; ZREMRANGEBYLEX {k} [a (b; ZREMRANGEBYSCORE {k} 1 1;
         GEORADIUSBYMEMBER {k} b 9 km COUNT 1 ANY STORE {k}3; BZMPOP 1 1 {k}2 MIN COUNT 2""",

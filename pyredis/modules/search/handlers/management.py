@@ -181,6 +181,16 @@ def ft_list(ctx: DataContext) -> Reply:
     return SetReply(catalog_of(ctx).names())
 
 
+@command.read("FT.ALIASLIST", 2, "index:string", "O(N) for N aliases", keys=(), since="8.10.0")
+def ft_aliaslist(ctx: DataContext, name: bytes) -> Reply:
+    """Returns the aliases of an index, which must be given by its own name."""
+    catalog = catalog_of(ctx)
+    if name not in catalog.names():
+        raise index_not_found(name)
+    check_access(ctx, name)
+    return SetReply(alias for alias, index in catalog.aliases.items() if index == name)
+
+
 @command.write("FT.ALIASADD", 3, _ALIAS, "O(1)", keys=())
 def ft_aliasadd(ctx: DataContext, alias: bytes, name: bytes) -> Reply:
     """Gives an index another name."""

@@ -1,12 +1,14 @@
-"""The arguments of the commands in ``hash_ttl.py``.
+"""The arguments of the commands in ``hash_ttl.py`` and ``set_ttl.py``.
 
-Since Redis 8.4, options may stand before or after ``FIELDS numfields field ...``.
+Since Redis 8.4, options may stand before or after ``FIELDS numfields field ...``. A set's commands
+say MEMBERS instead, also in their errors; ``kind`` has these words.
 """
 
 from collections.abc import Sequence
 from typing import Final
 
-from pyredis.commands.args import INT32_MAX, c_string, integer, integer_in
+from pyredis.commands.args import INT32_MAX, INT64_MAX, c_string, integer, integer_in
+from pyredis.data.keyspace.field_expiry import Kind
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error
 
@@ -14,23 +16,21 @@ TIME_MAX_MS: Final = (1 << 46) - 1
 
 _CONDITIONS: Final = frozenset((b"NX", b"XX", b"GT", b"LT"))
 _TIMED: Final = frozenset((b"EX", b"PX", b"EXAT", b"PXAT"))
-_REPEATED: Final = "ERR FIELDS keyword specified multiple times"
-_BAD_COUNT: Final = "ERR Number of fields must be a positive integer"
-_MISSING: Final = "ERR missing FIELDS argument"
+_REPEATED: Final = b"ERR %b keyword specified multiple times"
+_MISSING: Final = b"ERR missing %b argument"
 
 
-def parse_fields(args: Sequence[bytes]) -> Sequence[bytes]:
+def parse_fields(kind: Kind, args: Sequence[bytes]) -> Sequence[bytes]:
     """Parse ``FIELDS numfields field ...`` for a command that has no options.
 
     Raises Error for invalid arguments.
     """
-    if len(args) < 2 or args[0].upper() != b"FIELDS":
-        raise Error("ERR Mandatory argument FIELDS is missing or not at the right position")
-    count = integer(args[1], _BAD_COUNT)
-    if count < 1:
-        raise Error(_BAD_COUNT)
-    if count != len(args) - 2:
-        raise Error("ERR The `numfields` parameter must match the number of arguments")
+    if len(args) < 2 or args[0].upper() != kind.keyword:
+        text = b"ERR Mandatory argument %b is missing or not at the right position"
+        raise Error(text % kind.keyword)
+    if args[1] != b"%d" % (len(args) - 2):
+        integer_in(args[1], 1, INT64_MAX, f"ERR Number of {kind.noun}s must be a positive integer")
+        raise Error(f"ERR The `num{kind.noun}s` parameter must match the number of arguments")
     return args[2:]
 
 
@@ -48,24 +48,27 @@ def time_ms(arg: bytes, base_ms: int, unit_ms: int, name: str) -> int:
     return when_ms
 
 
-def parse_expire(args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
+def parse_expire(kind: Kind, args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
     """Parse what follows the time of HEXPIRE. Return the condition, or b"", and the fields.
 
     Raises Error for invalid arguments.
     """
-    if len(args) > 2 and args[0].upper() == b"FIELDS" and args[1] == b"%d" % (len(args) - 2):
+    keyword, noun = kind.keyword, kind.noun
+    if len(args) > 2 and args[0].upper() == keyword and args[1] == b"%d" % (len(args) - 2):
         return b"", args[2:]  # the usual form
     conditions: set[bytes] = set()
     fields: Sequence[bytes] = ()
     at = 0
     while at < len(args):
         word = args[at].upper()
-        if word == b"FIELDS":
+        if word == keyword:
             if fields:
-                raise Error(_REPEATED)
+                raise Error(_REPEATED % keyword)
             if at + 2 >= len(args):
-                raise Error("ERR FIELDS requires at least numfields and one field argument")
-            error = "ERR Parameter `numFields` should be greater than 0"
+                raise Error(
+                    f"ERR {noun.upper()}S requires at least num{noun}s and one {noun} argument"
+                )
+            error = f"ERR Parameter `num{noun.title()}s` should be greater than 0"
             fields = _take(args, at + 2, integer_in(args[at + 1], 1, INT32_MAX, error))
             at += 1 + len(fields)
         elif word in _CONDITIONS:
@@ -74,7 +77,7 @@ def parse_expire(args: Sequence[bytes]) -> tuple[bytes, Sequence[bytes]]:
             raise Error(b"ERR unknown argument: " + c_string(args[at]))
         at += 1
     if not fields:
-        raise Error(_MISSING)
+        raise Error(_MISSING % keyword)
     if len(conditions) > 1:
         raise Error("ERR Multiple condition flags specified")
     return b"".join(conditions), fields
@@ -87,45 +90,51 @@ def _take(args: Sequence[bytes], at: int, count: int) -> Sequence[bytes]:
 
 
 class Request:
-    """The arguments of HGETEX or HSETEX. The constructor raises Error for the first invalid one.
+    """The arguments of HGETEX, HSETEX or SADDEX. The constructor raises Error for an invalid one.
 
     ``items`` are the fields, for HSETEX each followed by its value. ``lifetime`` is the option that
-    concerns the TTL, and ``when_ms`` the Unix time that it gives. ``condition`` is FNX or FXX, and
-    ``key_condition`` is Valkey's NX or XX. Absent options are empty.
+    concerns the TTL, and ``when_ms`` the Unix time that it gives. ``condition`` is FNX, FXX, MNX or
+    MXX, and ``key_condition`` is Valkey's NX or XX. Absent options are empty.
     """
 
-    def __init__(self, ctx: Context, name: str, args: Sequence[bytes]) -> None:
+    def __init__(self, ctx: Context, kind: Kind, name: str, args: Sequence[bytes]) -> None:
         self.items: Sequence[bytes] = ()
         self.condition = self.key_condition = self.lifetime = b""
         self.when_ms: int | None = None
         self._name = name
-        self._sets = name == "hsetex"
+        self._kind = kind
+        self._sets = name != "hgetex"
         self._untimed = b"KEEPTTL" if self._sets else b"PERSIST"
         at = 0
         while at < len(args):
             at += 1 + self._read(ctx, args, at)
         if not self.items:
-            raise Error(_MISSING)
+            raise Error(_MISSING % kind.keyword)
 
     def _read(self, ctx: Context, args: Sequence[bytes], at: int) -> int:
         """Parse the option at ``at``, and return the number of its values."""
         word = args[at].upper()
-        if word == b"FIELDS":
+        keyword = self._kind.keyword
+        has_values = self._name == "hsetex"
+        if word == keyword:
             if self.items:
-                raise Error(_REPEATED)
+                raise Error(_REPEATED % keyword)
             if at + 1 == len(args):
                 raise Error(f"ERR wrong number of arguments for '{self._name}' command")
-            count = integer_in(args[at + 1], 1, INT32_MAX, "ERR invalid number of fields")
-            self.items = _take(args, at + 2, 2 * count if self._sets else count)
+            count = integer_in(
+                args[at + 1], 1, INT32_MAX, f"ERR invalid number of {self._kind.noun}s"
+            )
+            self.items = _take(args, at + 2, 2 * count if has_values else count)
             return 1 + len(self.items)
         if word in _TIMED or word == self._untimed:
             self._read_lifetime(ctx, word, args[at + 1 : at + 2])
             return 1 if word in _TIMED else 0
-        if self._sets and word in (b"FNX", b"FXX"):
+        conditions = (keyword[:1] + b"XX", keyword[:1] + b"NX")
+        if self._sets and word in conditions:
             if self.condition:
-                raise Error("ERR Only one of FXX or FNX arguments can be specified")
+                raise Error(b"ERR Only one of %b or %b arguments can be specified" % conditions)
             self.condition = word
-        elif self._sets and word in (b"NX", b"XX") and ctx.engine.release.product == "valkey":
+        elif has_values and word in (b"NX", b"XX") and ctx.engine.release.product == "valkey":
             if self.key_condition not in (b"", word):
                 raise Error("ERR syntax error")
             self.key_condition = word
