@@ -29,9 +29,9 @@ from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
 GOAL: Final = 0.98
-FAKEREDIS_VERSION: Final = "2.42.0"
+FAKEREDIS_VERSION: Final = "2.42.1"
 FAKEREDIS_NEEDS: Final = (
-    "pytest pytest-asyncio pytest-timeout pytest-mock redis==8.1.0 valkey sortedcontainers "
+    "pytest pytest-asyncio pytest-timeout pytest-mock redis==8.2.1 valkey sortedcontainers "
     "jsonpath-ng pyprobables numpy"
 )
 SUITES: Final = ("redis-py", "fakeredis")
@@ -45,7 +45,7 @@ FILES: Final = {
     "cms": ("bloom", "cms"),
     "topk": ("bloom", "topk"),
     "tdigest": ("bloom", "tdigest"),
-    "timeseries": ("timeseries", "timeseries timeseries_multi_aggregators"),
+    "timeseries": ("timeseries", "timeseries timeseries_810 timeseries_multi_aggregators"),
 }
 """The test files of each family, without ``test_``: in redis-py, and in fakeredis."""
 
@@ -54,7 +54,7 @@ _BY_TEST_NAME: Final = {"cf": "cuckoo", "cms": "cms", "topk": "topk", "tdigest":
 DIFFERENCES: Final = {
     "fakeredis test_numpowby_integer_wraps": "an integer overflow is an error, as in Redis 8.8",
     "fakeredis test_numpowby_integer_overflow": "a command that fails changes none of its matches",
-    "fakeredis test_tdigest_quantile_nan": "one observation is every quantile, as in Redis 8.10",
+    "redis-py test_cms_cell_size": "a sketch has no option CELL_SIZE",
     "redis-py test_vadd_vrem_vsetattr_reply_types": "fails on Redis 8.8, too, with --protocol 3",
     "fakeredis test_uncompressed": "an empty series has the same size in both encodings",
     "fakeredis test_add_ts_close": "needs a round trip within 4 ms, so it fails on a busy machine",

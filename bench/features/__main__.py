@@ -9,7 +9,7 @@ from datetime import datetime
 from importlib import import_module
 from pathlib import Path
 
-GROUPS = ("commands", "modules", "tools", "deployments", "libraries")
+GROUPS = ("commands", "recent", "modules", "tools", "deployments", "libraries")
 
 
 def arguments() -> argparse.Namespace:

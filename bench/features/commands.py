@@ -13,7 +13,7 @@ from bench.servers import Server
 Setup = Callable[[Run, int], list[list[Any]]]
 
 
-def _list(run: Run, size: int) -> list[list[Any]]:
+def one_list(run: Run, size: int) -> list[list[Any]]:
     return filled("RPUSH a", run.rng.choices(range(1_000_000), k=size))
 
 
@@ -21,7 +21,7 @@ def _hash(run: Run, size: int) -> list[list[Any]]:
     return filled("HSET a", names(run.rng, 2 * size), 2)
 
 
-def _sets(run: Run, size: int) -> list[list[Any]]:
+def sets(run: Run, size: int) -> list[list[Any]]:
     members = names(run.rng, 2 * size)
     return [each for key in "ab" for each in filled(f"SADD {key}", run.rng.sample(members, size))]
 
@@ -31,7 +31,7 @@ def _sorted_set(run: Run, size: int) -> list[list[Any]]:
     return filled("ZADD a", [word for pair in pairs for word in pair], 2)
 
 
-def _stream(run: Run, size: int) -> list[list[Any]]:
+def stream(run: Run, size: int) -> list[list[Any]]:
     entries = [["XADD", "a", "*", "user", name, "event", "login"] for name in names(run.rng, size)]
     return [*entries, "XGROUP CREATE a g 0".split(), "XREADGROUP GROUP g c STREAMS a >".split()]
 
@@ -42,7 +42,7 @@ def _places(run: Run, size: int) -> list[list[Any]]:
     return filled("GEOADD a", [word for place in places for word in place], 3)
 
 
-def _bitmaps(run: Run, size: int) -> list[list[Any]]:
+def bitmaps(run: Run, size: int) -> list[list[Any]]:
     zeros = ["SET", "zeros", bytes(size)]
     return [zeros, *(["SET", key, run.rng.randbytes(size)] for key in "ab")]
 
@@ -61,21 +61,21 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
     # the input, how it is made, its sizes, and commands; HALF is half of the size
     (
         "a list of {}",
-        _list,
+        one_list,
         _ELEMENTS,
         ["LPOS a none", "LREM a 0 none", "SORT a", "DUMP a"],
     ),
     ("a hash of {}", _hash, _ELEMENTS, ["HGETALL a", "MEMORY USAGE a SAMPLES 0"]),
     (
         "sets of {}",
-        _sets,
+        sets,
         _ELEMENTS,
         ["SINTER a b", "SUNIONSTORE c a b", "SUNIONCARD 2 a b", "SDIFFCARD 2 a b"],
     ),
     ("a sorted set of {}", _sorted_set, _ELEMENTS, ["ZRANGEBYSCORE a 0 1", "ZUNIONSTORE c 2 a a"]),
     (
         "a stream of {}",
-        _stream,
+        stream,
         (500, 20_000),
         [
             "XRANGE a - +",
@@ -86,7 +86,7 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
     ("{} places", _places, _ELEMENTS, ["GEOSEARCH a FROMLONLAT 13.5 52.5 BYRADIUS 20 km ASC"]),
     (
         "{} bytes",
-        _bitmaps,
+        bitmaps,
         _BYTES,
         ["BITCOUNT a", "BITOP XOR c a b", "BITPOS zeros 1", "SETBIT a HALF 1", "GET a"],
     ),
@@ -115,7 +115,7 @@ for _input, _setup, _sizes, _commands in _REPEATABLE:
 @row("LRANGE of 10 in the middle, 100 times, a list of {}", *_ELEMENTS)
 def short_ranges(run: Run, size: int) -> Cost:
     starts = [run.rng.randint(size // 4, 3 * size // 4) for _ in range(100)]
-    return run.commands([["LRANGE", "a", at, at + 9] for at in starts], _list(run, size))
+    return run.commands([["LRANGE", "a", at, at + 9] for at in starts], one_list(run, size))
 
 
 def _on_counters(command: str, run: Run, size: int) -> Cost:
@@ -146,7 +146,7 @@ def move_elements(run: Run, size: int) -> Cost:
     there, back = (
         ["LMOVEM", *keys, "LEFT", "RIGHT", "COUNT", size, "BULK"] for keys in ("ab", "ba")
     )
-    return run.commands([there, back] * 50, _list(run, size))
+    return run.commands([there, back] * 50, one_list(run, size))
 
 
 @row("SADDEX of {} members, 100 times", 1, 1000)
@@ -173,7 +173,7 @@ def scan(run: Run, size: int) -> Cost:
 
 @row("RESTORE, a list of {}", *_ELEMENTS)
 def restore(run: Run, size: int) -> Cost:
-    with run.servers(_list(run, size)) as (ours, _):
+    with run.servers(one_list(run, size)) as (ours, _):
         payload = ours.call("DUMP", "a")
     return run.commands([["RESTORE", "a", 0, payload, "REPLACE"]])
 

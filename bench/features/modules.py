@@ -132,6 +132,25 @@ def time_series(run: Run, size: int) -> Cost:
     return _in_process(run, [["DEL", "a"], ["TS.CREATE", "a"], ["TS.MADD", *samples], average])
 
 
+def _two_series(command: str, run: Run, size: int) -> Cost:
+    setup: list[list[Any]] = [["TS.CREATE", key, "LABELS", "name", key] for key in "ab"]
+    for key in "ab":
+        times = sorted(run.rng.sample(range(1, 2 * size + 1), size))
+        setup.append(["TS.MADD", *(word for at in times for word in (key, at, run.rng.random()))])
+    return _in_process(run, [command.split()], setup)
+
+
+for _command in ("TS.NRANGE 2 a b - +", "TS.READ a -"):
+    _title = _command.split()[0] + ", {} samples"
+    row(_title, 100, 10_000, peer="fakeredis")(partial(_two_series, _command))
+
+
+@row("TS.QUERYLABELS, {} series", 10, 1000, peer="fakeredis")
+def label_values(run: Run, size: int) -> Cost:
+    setup = [["TS.CREATE", name, "LABELS", "name", name] for name in names(run.rng, size)]
+    return _in_process(run, [["TS.QUERYLABELS", "VALUES", "name"]], setup)
+
+
 @row("BF.MADD of {} elements", 100, 10_000, peer="fakeredis")
 def bloom_filter(run: Run, size: int) -> Cost:
     return _in_process(run, [["DEL", "a"], ["BF.MADD", "a", *names(run.rng, size)]])

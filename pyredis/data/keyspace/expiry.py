@@ -24,6 +24,7 @@ Each deletion is a separate execution unit: it is notified and propagated before
 Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
 expiry. As in Redis, they are outside the time budget: a slow cycle deletes up to 16,000 of them at
 the default `hz`. Each field is propagated as its own HDEL; each page of a hash is notified once.
+The members of a set expire in the same way, and count as fields here.
 
 Source: the design and the constants are Redis' (``activeExpireCycle``), as described in its
 documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash table buckets, which
@@ -166,7 +167,7 @@ class ActiveExpire:
                 db.ttl_mean_ms += (mean_ms - db.ttl_mean_ms) * _TTL_WEIGHT
         return deleted, deleted + len(ttls_ms)
 
-    # Hash fields
+    # Hash fields and set members
 
     def _expire_fields(self, limit: int, budget_ns: int) -> None:
         """Visit the databases in turn, and delete up to ``limit`` expired fields in all."""
