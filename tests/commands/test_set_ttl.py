@@ -9,6 +9,7 @@ import pytest
 
 from tests.commands.propagation import Pair
 from tests.support import EngineClient, ReplyError, new_client
+from tests.support.group import Group
 from tests.support.observe import Observer
 
 LATE_MS = 4_102_444_800_000
@@ -123,6 +124,16 @@ def test_the_payloads_of_redis_are_read(client: EngineClient, payload: bytes, th
         times = client("SPEXPIRETIME", key, "MEMBERS", 3, 7, "a", third)
         assert times == [LATE_MS, LATE_MS + 5, -1]
     assert client("DUMP", "s")[0] == payload[0]
+
+
+@pytest.mark.parametrize("payload", [SMALL, LARGE], ids=["small", "large"])
+@pytest.mark.parametrize("version", [9, 10, 12])
+def test_a_snapshot_keeps_the_ttls(payload: bytes, version: int) -> None:
+    server = Group().add("server", rdb_version=version)
+    server("RESTORE", "s", 0, payload)
+    server.restart()
+    assert server("SPEXPIRETIME", "s", "MEMBERS", 2, 7, "a") == [LATE_MS, LATE_MS + 5]
+    assert b"subexpiry=1" in server("INFO", "keyspace")
 
 
 def test_a_small_set_is_dumped_as_by_redis(client: EngineClient) -> None:

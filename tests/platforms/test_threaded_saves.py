@@ -15,6 +15,7 @@ from tests.support import EngineClient
 BEFORE = (
     "SET text abc EX 100; INCR counter; SETBIT bits 9 1; PFADD hll a; RPUSH list a b; SADD set a b;"
     "ZADD zset 1 a 2 b; HSET hash a 1 b 2; HEXPIRE hash 100 FIELDS 1 a; XADD stream 1 a 1;"
+    "SADDEX expiring EX 100 MEMBERS 1 a;"
     "XADD stream 2 a 2; XGROUP CREATE stream group 0; XREADGROUP GROUP group c "
     "COUNT 1 STREAMS stream >"
 )
@@ -38,7 +39,7 @@ def test_later_commands_do_not_change_a_copy(
     client("CONFIG", "SET", "maxmemory-policy", policy)
     for command in BEFORE.split(";"):
         client(*command.split())
-    assert client("DBSIZE") == 9
+    assert client("DBSIZE") == 10
     live = Snapshot(client.engine.ks, [], None, {})
     expected, copy = saved(live), live._replace(keyspace=live.keyspace.copy())
     for command in AFTER.split(";"):

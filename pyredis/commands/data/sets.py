@@ -341,7 +341,8 @@ def _inherit_ttls(
     for source in dict.fromkeys(sources):
         if source.deadlines:
             when = source.deadlines.when
-            for member in when.keys() & result.members.keys():
+            fewer = when if len(when) < len(result) else result.members
+            for member in [each for each in fewer if each in when and each in result.members]:
                 when_ms = choose(when[member], result.deadline(member) or when[member])
                 set_deadline(ctx, result, member, when_ms)
     return result

@@ -49,6 +49,7 @@ _WITHOUT_LISTPACK: Final = {
     codes.HASH_LISTPACK: codes.HASH,
     codes.HASH_TTLS_LISTPACK: codes.HASH_TTLS,
     codes.SET_LISTPACK: codes.SET,
+    codes.SET_TTLS_LISTPACK: codes.SET_TTLS,
     codes.ZSET_LISTPACK: codes.ZSET,
 }
 
