@@ -29,6 +29,7 @@ SCRIPTS = {
     "small hash": "HSET {k} f v g w; HSCAN {k} 0; HRANDFIELD {k}",
     "hash": f"HSET {{k}} f v g {_LONG}; HSCAN {{k}} 0; HRANDFIELD {{k}} -2",
     "hash with TTLs": "HSET {k} f v g w; HEXPIRE {k} 99999 FIELDS 1 f; HRANDFIELD {k} -2",
+    "set with TTLs": "SADDEX {k} EX 99999 MEMBERS 2 a 1; SADD {k} b; SRANDMEMBER {k} -2",
     "small zset": "ZADD {k} 1 a 2 b; ZSCAN {k} 0; ZRANDMEMBER {k}",
     "zset": f"ZADD {{k}} 1 a 2 {_LONG}; ZSCAN {{k}} 0; ZRANDMEMBER {{k}} -2; ZRANK {{k}} a",
     "stream": """XADD {k} 1-1 f v; XADD {k} IDMP producer id * f v; XGROUP CREATE {k} g 0;

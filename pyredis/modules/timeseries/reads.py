@@ -1,6 +1,7 @@
 """The TS.* commands that read series, by key or by label."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import dropwhile, takewhile
 from math import isnan
 from typing import Final
 
@@ -30,10 +31,6 @@ _BY_LABEL_OPTIONS: Final[Grammar] = {
     b"SELECTED_LABELS": lambda at, word: word.upper() not in {*_KEYWORDS, b"EXCLUDEEMPTY"},
     b"FILTER": lambda at, word: word.upper() not in _KEYWORDS,
     b"GROUPBY": 3,
-}
-_NRANGE_OPTIONS: Final[Grammar] = {
-    **RANGE_OPTIONS,
-    b"AGGREGATION": lambda at, word: word.upper() not in RANGE_OPTIONS,  # an argument for each key
 }
 
 _SELECTION: Final = (
@@ -176,17 +173,21 @@ def ts_info(ctx: Context, key: bytes, *words: bytes) -> Reply:
 # Several series by key
 
 
+def _aggregation_length(words: Sequence[bytes]) -> int:
+    """Count the arguments of AGGREGATION: any aggregators, and then a number."""
+    arguments = list(dropwhile(lambda word: word.upper() != b"AGGREGATION", words))[1:]
+    return 1 + len(list(takewhile(lambda word: not word.lstrip(b"-").isdigit(), arguments)))
+
+
 def _nrange(ctx: Context, name: str, words: Sequence[bytes], *, is_reversed: bool) -> Reply:
     count = parse.natural(words[0], "numkeys must be a positive integer")
     if not 0 < count <= len(words) - 3:
         raise arity_error(name)
     keys, (low, high, *rest) = words[1 : 1 + count], words[1 + count :]
-    options = split_options(rest, _NRANGE_OPTIONS)
+    options = split_options(rest, {**RANGE_OPTIONS, b"AGGREGATION": _aggregation_length(rest)})
     aggregators: list[list[bytes]] = [[]] * count
     if b"AGGREGATION" in options:
-        *names, duration = options[b"AGGREGATION"] or [b""]
-        if not duration.lstrip(b"-").isdigit():
-            raise tsdb_error("Couldn't parse AGGREGATION")
+        *names, duration = options[b"AGGREGATION"]
         if len(names) != count:
             raise tsdb_error("the number of AGGREGATION arguments must be equal to numkeys")
         aggregators = list(map(parse_aggregators, names))
