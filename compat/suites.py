@@ -48,6 +48,7 @@ from compat.environments import (
     pytest_outcomes,
     python_environment,
     redis_server,
+    reference_release,
     source_distribution,
 )
 from pyredis import local
@@ -203,9 +204,12 @@ def _files(*subjects: str) -> list[str]:
 @contextlib.contextmanager
 def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
     """Start new servers of ``program`` for a kind of tests, and yield the URL of the first."""
+    common = list(_COMMON)
+    if program == local.STAND_IN:  # so that both skip the tests of newer releases
+        common.append(f"announced-version {reference_release().name}")
     if kind != "servers":
         shards = [(program, program)] * 3
-        with local.LocalCluster(shards, node_timeout_ms=15_000, directives=_COMMON) as cluster:
+        with local.LocalCluster(shards, node_timeout_ms=15_000, directives=common) as cluster:
             yield f"redis://localhost:{cluster.servers[0].port}/0"
         return
     tls = (
@@ -219,11 +223,9 @@ def serving(suite: Suite, kind: str, program: local.Program) -> Iterator[str]:
     follows = f"replicaof {local.HOST} {_PRIMARY}"
     monitors = (f"sentinel monitor {_GROUP} {local.HOST} {_PRIMARY} 2",)
     nodes = [
-        local.NodeSpec(
-            program, _PRIMARY, directives=(*_COMMON, *tls, "repl-diskless-sync-delay 0")
-        ),
-        local.NodeSpec(program, _REPLICA, directives=(*_COMMON, follows)),
-        local.NodeSpec(program, _OF_MODULES, directives=_COMMON),
+        local.NodeSpec(program, _PRIMARY, directives=(*common, *tls, "repl-diskless-sync-delay 0")),
+        local.NodeSpec(program, _REPLICA, directives=(*common, follows)),
+        local.NodeSpec(program, _OF_MODULES, directives=common),
     ]
     with contextlib.ExitStack() as cleanup:
         members = [cleanup.enter_context(local.Member(node)) for node in nodes]

@@ -87,7 +87,8 @@ def run_redis_py(selection: str) -> Outcomes:
     suite = Suite.fetch()
     outcomes: Outcomes = {}
     for protocol, markers in _REDIS_PY_MARKERS.items():
-        with new_server(local.STAND_IN) as server:
+        # The tests of newer releases need features that docs/search.md lists as left out.
+        with new_server(local.STAND_IN, "--announced-version", "8.8") as server:
             url = f"redis://localhost:{server.port}/0"
             arguments = ["--redis-mod-url", url, "-m", markers, "-k", selection]
             found = suite.outcomes(url, protocol, [*arguments, *_REDIS_PY_FILES])

@@ -13,7 +13,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.modules.search.aggregation.values import Value, as_number, size_of, sort_key
-from pyredis.modules.search.arguments import Arguments, decode
+from pyredis.modules.search.arguments import Arguments, decode, left_out
 from pyredis.modules.search.limits import QueryLimits
 from pyredis.protocol.resp import Error
 
@@ -270,6 +270,8 @@ def _reducer(function: bytes, arguments: Arguments, rng: Rng) -> Reducer:
             return Reducer(partial(_Sample, name, size, rng), (name,))
         case b"FIRST_VALUE":
             return _first_value(arguments)
+        case b"COLLECT":
+            raise left_out("the reducer COLLECT")
     raise Error(b"No such reducer: %b" % function)
 
 
