@@ -122,10 +122,10 @@ NOT_IN_REDIS: Final = {
         primaryuser rdb-version-check tls-auto-reload-interval unixsocketgroup
     """,
     "pyredis": """
-        announced-version aof-position-enabled auto-failover-on-shutdown cluster-secret ha-data-wait
+        announced-version auto-failover-on-shutdown cluster-secret ha-data-wait
         ha-extensions metrics-bind metrics-port raft-election-timeout raft-ignore-errors-until
         raft-group-name raft-log-max-size raft-nodes
-        rdb-version startup-guard
+        rdb-version journal protect-files startup-guard
     """,
 }
 """The directives that Redis 8.8 does not have, by where they come from."""

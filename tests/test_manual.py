@@ -20,6 +20,7 @@ TRANSCRIPTS = {
     "tutorial-study.md": (),
     "algorithm-projects.md": (),
     "histories.md": (),
+    "restart.md": (),
     "switch.md": (),
     "tools.md": (),
     "migrate.md": ("redis-server",),

@@ -279,7 +279,7 @@ class Service(StateMachineComponent):
         has_started_as_replica = action.was_primary and replication.address is not None
         replication.unfollow()
         if has_started_as_replica:
-            replication.guard.open_late()
+            replication.guard.open_incomplete()
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine

@@ -14,7 +14,13 @@ from pyredis.lab.scenario.render import render
 from pyredis.testbed.run import SimulationOnlyError, check_possible
 from pyredis.tools.lab.files import SHIPPED
 
-_WITHOUT_EFFECT = ("ha-extensions ", "ha-data-wait ", "startup-guard no")
+_WITHOUT_EFFECT = (
+    "ha-extensions ",
+    "ha-data-wait ",
+    "startup-guard no",
+    "journal no",
+    "protect-files no",
+)
 """Redis does not start with these lines, and the simulator ignores them in this comparison."""
 
 

@@ -204,6 +204,11 @@ class Config(Settings):
                 raise ConfigError(f"{name} cannot be changed in a Raft group: {reason}")
 
     @property
+    def notes_positions(self) -> bool:
+        """Whether the data files say which writes they have. Those of a stand-in do not."""
+        return (self.journal or self.protect_files or self.startup_guard) and not self.raft_nodes
+
+    @property
     def replays_exactly(self) -> bool:
         """Whether this is a member of a Raft group, whose data must not depend on encodings."""
         return bool(self.raft_nodes)

@@ -53,7 +53,12 @@ _QUOTED_MAX = 2000  # characters of a line in an error report
 _BLANKS = " \t\r\n"
 _NEVER_REWRITTEN = frozenset({"include", "rename-command", "user", "loadmodule", "sentinel"})
 OBSOLETE = frozenset(
-    {"list-max-ziplist-entries", "list-max-ziplist-value", "lua-replicate-commands"}
+    {
+        "aof-position-enabled",
+        "list-max-ziplist-entries",
+        "list-max-ziplist-value",
+        "lua-replicate-commands",
+    }
 )
 
 Hook = Callable[[tuple[str, ...]], None]
@@ -287,7 +292,7 @@ class Loader:
             self.config.load(name, words, first=name not in self._named)
             self._named.add(name)
         elif name in OBSOLETE and len(words) == 1:
-            pass  # Redis accepts and ignores these
+            pass  # stored configurations may have these, which no longer do anything
         elif name == "include" and len(words) == 1:
             self._include(words[0])
         elif name == "rename-command" and len(words) == 2:

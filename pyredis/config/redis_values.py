@@ -10,6 +10,8 @@ from typing import Final
 
 REDIS_VALUES: Final[Mapping[str, str]] = {
     "ha-extensions": "none",
+    "journal": "no",
+    "protect-files": "no",
     "search-max-prefix-expansions": "200",
     "startup-guard": "no",
 }

@@ -452,9 +452,13 @@ class Settings:
     aof_load_corrupt_tail_max_size: int = number(0, 0, LONG_MAX)
     aof_use_rdb_preamble: bool = yes_no(default=True)
     aof_timestamp_enabled: bool = yes_no(default=False)
-    aof_position_enabled: bool = yes_no(  # see persistence/aof/position.py
-        default=False,
-        note="The AOF records the replication offset, to compare nodes after a full stop.",
+    journal: bool = yes_no(  # see persistence/journal/
+        default=True, note="The writes since the last snapshot survive a crash of the process."
+    )
+    protect_files: bool = yes_no(  # see persistence/kept.py and server/process/locks.py
+        default=True,
+        note="The data files are locked, data that is replaced goes to kept/, and a snapshot is "
+        "loaded in place of a missing AOF.",
     )
     aof_disable_auto_gc: bool = yes_no(default=False, hidden=True)
 
@@ -512,9 +516,7 @@ class Settings:
         "-1 is ten times down-after-milliseconds, but at most a minute.",
     )
     startup_guard: bool = yes_no(  # see replication/guard/
-        default=True,
-        note="A start loads the newest data and locks its files; a primary that has lost data "
-        "takes it back from a replica.",
+        default=True, note="A primary that has lost data in a restart takes it back from a replica."
     )
 
     # Raft (pyredis only: see raft/README.md)

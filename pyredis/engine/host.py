@@ -62,6 +62,7 @@ class Host:
     clock_name = "none"
     multiplexing_api = "none"
     process_id = 0
+    boot_id = "none"  # changes when the machine starts, which may have lost unsynced writes
     supervised = "no"
     executable = ""
     memory_total_bytes = 0

@@ -267,7 +267,7 @@ def _persistence(node: DataNode) -> Text:
     rewriter = node.aof.rewriter
     keys_total = node.child.keys if node.child.purpose else 0
     yield (
-        f"loading:{_BIT[loader.loading is not None]}\r\n"
+        f"loading:{_BIT[loader.loading is not None or node.replication.guard.withholds_data]}\r\n"
         f"async_loading:{_BIT[async_loading is not None]}\r\n"
         f"current_cow_peak:{report.cow_peak_bytes}\r\n"
         f"current_cow_size:{report.cow_bytes}\r\n"
@@ -299,6 +299,8 @@ def _persistence(node: DataNode) -> Text:
         "module_fork_in_progress:0\r\n"
         "module_fork_last_cow_size:0\r\n"
     )
+    if node.engine.config.notes_positions:
+        yield from _data_files(node)
     if aof.state != "off":
         yield (
             f"aof_current_size:{aof.current_bytes}\r\n"
@@ -317,6 +319,16 @@ def _persistence(node: DataNode) -> Text:
             f"loading_loaded_perc:{loading.percent:.2f}\r\n"
             f"loading_eta_seconds:{loading.eta_s}\r\n"
         )
+
+
+def _data_files(node: DataNode) -> Text:
+    """Differs from Redis, which has none of these fields: see docs/restart.md."""
+    yield (
+        f"journal_status:{node.loader.files.journal.status}\r\n"
+        f"loaded_from:{'+'.join(node.loader.sources) or 'nothing'}\r\n"
+        f"taken_back_from:{node.replication.guard.take_back.taken_from}\r\n"
+        f"kept_copies:{len(node.saver.kept.copies())}\r\n"
+    )
 
 
 def _threads(node: Node) -> Text:
@@ -495,8 +507,8 @@ def _replication(node: DataNode) -> Text:
         )
     elif state := role.guard.state:
         yield f"startup_guard:{state}\r\n"  # Differs from Redis: see replication/guard/
-    if position := node.aof.feed.positions.last:
-        yield f"aof_position:{position}\r\n"  # Differs from Redis: see persistence/aof/position.py
+    if node.aof.on and (position := node.saver.position()):
+        yield f"aof_position:{position}\r\n"  # Differs from Redis: see persistence/position.py
     yield f"connected_slaves:{len(primary.replicas)}\r\n"
     if engine.config.min_replicas_to_write and engine.config.min_replicas_max_lag:
         yield f"min_slaves_good_slaves:{primary.acks.good_replicas}\r\n"

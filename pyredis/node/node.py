@@ -175,7 +175,7 @@ class DataNode(Node):
         ]
         self.memory.not_counted += [
             lambda: self.scripting.eval_vm_bytes + self.scripting.function_vm_bytes,
-            lambda: self.aof.feed.buffered_bytes,
+            lambda: self.aof.feed.buffered_bytes + self.loader.files.journal.feed.buffered_bytes,
             functools.partial(not_counted_bytes, primary),
         ]
         engine.ctx = DataContext(engine, self)
@@ -216,8 +216,9 @@ class DataNode(Node):
         self.scripting.evicted_scripts = 0
 
     def flush(self) -> None:
-        """Write the AOF buffer to the append-only file."""
+        """Write the buffers of the AOF and the journal."""
         self.aof.flush()
+        self.loader.files.journal.flush()
 
     def start_due_child(self) -> None:
         """Start a background save or an AOF rewrite if one is due.
@@ -233,6 +234,8 @@ class DataNode(Node):
         self.saver.check_save_points()
         self.aof.rewriter.start_if_needed()
         self.saver.start_if_scheduled()
+        if not self.child.purpose and not self.replication.replica.syncing:
+            self.loader.files.rewrite_journal_if_due()
 
     def delays_shutdown(self) -> bool:
         """Return whether a replica is lagging."""
@@ -261,15 +264,21 @@ class DataNode(Node):
         The options are those of SHUTDOWN. Raises Error on failure, unless ``force`` is set.
         """
         self.saver.abandon_background_save()
-        self.aof.prepare_exit(force=force)
-        self.saver.save_before_exit(save=save, nosave=nosave, force=force)
-        self.replication.guard.on_exit()
+        self.aof.prepare_exit(force=force, nosave=nosave)
+        is_saved = self.saver.save_before_exit(save=save, nosave=nosave, force=force)
+        # A replica that is loading its primary's snapshot has skipped the save.
+        is_saved = is_saved and (nosave or not self.engine.loading)
+        is_persistent = bool(save or self.engine.config.save) or self.aof.on
+        self.replication.guard.recorder.on_exit(is_complete=is_saved and is_persistent)
+        self.loader.files.journal.finish(removes=is_saved)
 
     def dismantle(self) -> None:
         """Also break the cycles between each component and its own parts."""
         self.scripting.dismantle()
         del self.evictor.on_checked
         primary = self.replication.primary
-        for part in (self.saver, self.loader, self.aof, self.scripting, self.replication, primary):
+        files, guard = self.loader.files, self.replication.guard
+        parts = (self.saver, self.loader, files, files.journal, self.aof, self.scripting)
+        for part in (*parts, self.replication, primary, guard):
             vars(part).clear()
         super().dismantle()

@@ -89,7 +89,7 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
         if aof.files.manifest.empty:
             raise Error("ERR There is no append-only file to load.")
         loader.functions.put_all([], Policy.FLUSH)
-        loading = AofLoading(loader, folder, aof.files.manifest)
+        loading = AofLoading(loader, folder, aof.files.manifest.names)
         loader.set_loading(loading)  # clients may be served during a slow script in the AOF
         while loading.step() is not None:
             pass

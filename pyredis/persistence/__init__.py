@@ -8,8 +8,12 @@ file is complete).
 
 The modules in this folder use it on behalf of a server: ``store`` (atomic file replacement),
 ``loading`` (incremental loading), ``loader`` (what a server loads, and how it is installed),
-``newest`` (whether that is the snapshot or the AOF), ``child`` (the background child process),
-``saver`` (SAVE, BGSAVE and save points) and ``claims`` (which files it may write).
+``child`` (the background child process), ``saver`` (SAVE, BGSAVE and save points) and ``claims``
+(which files it may write).
+
+Redis has nothing like the following: ``position`` (which writes a copy has), ``labels`` (what files
+say about themselves), ``journal/`` (the writes since the snapshot), ``kept`` (data that loses),
+``space`` (a full disk), and ``data_files``, which uses them whenever the snapshot is replaced.
 
 ``aof/`` implements the append-only file: ``manifest`` (the list of its files), ``feed`` (appending
 and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF directory),

@@ -18,7 +18,3 @@ class Claims:
     def is_snapshot_foreign(self) -> bool:
         """Return whether another server uses the RDB file."""
         return False
-
-    def is_aof_foreign(self) -> bool:
-        """Return whether the AOF holds another server's data, which a start may ignore."""
-        return False

@@ -4,17 +4,25 @@
 module records which load is in progress; during it, clients receive -LOADING. Besides the startup,
 a replica's full synchronization, DEBUG RELOAD and Raft's snapshots use it.
 
-Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'. Differs from Redis: with
-``startup-guard``, the newer of the AOF and the snapshot is loaded (``newest.py``).
+A start trusts ``appendonly``, as Redis does, and reads no file's time:
+
+    appendonly no                                   the snapshot and its journal
+    appendonly yes, no AOF or a switched-off one    the same (with ``protect-files``)
+    appendonly yes, otherwise                       the AOF
+
+Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'.
 """
 
-from collections.abc import Callable
+import contextlib
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.aof.loading import AofError, AofLoading
+from pyredis.persistence.data_files import DataFiles
+from pyredis.persistence.journal import files as journal_files
+from pyredis.persistence.labels import ABSENT, AOF_END, Label, label_of, position_of
 from pyredis.persistence.loading import LoadError, Loading, log_summary
-from pyredis.persistence.newest import Age, is_left_behind, snapshot_age
-from pyredis.persistence.store import free_name
+from pyredis.persistence.position import UNWRITTEN, Position
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
@@ -36,13 +44,27 @@ class DataLoader:
         """``functions`` returns the function libraries."""
         self.engine = engine
         self._aof = aof
+        self._saver = aof.saver
+        self.kept = aof.saver.kept
+        self.has_data = aof.saver.has_data
+        self.files = DataFiles(aof.saver, aof)
         self._functions = functions
         self.indexes = indexes
         self._disk: Disk | None = None
         self.loading: Loading | AofLoading | None = None
         self.keys_loaded = 0  # by the last completed load
         self.keys_expired = 0  # the keys that it skipped because they had expired
-        self.on_loaded: list[Callable[[Dataset], None]] = []  # run after an RDB load at startup
+
+        # The start
+        self.sources: list[str] = []  # what it has loaded: "snapshot", "journal" or "aof"
+        self.position: Position | None = UNWRITTEN  # of what it has loaded; None if unknown
+        self.ignores_aof = False  # one with other data
+        self.is_damaged = False  # the journal or the AOF could not be loaded to its end
+        self.on_position: Callable[[Position | None], None] = lambda position: None
+        self.on_loaded: list[Callable[[Dataset], None]] = []  # run if it has loaded only a snapshot
+        self._label = Label()  # of the snapshot
+        self._journal: dict[str, Mapping[str, str]] = {}  # the files that continue the snapshot
+        self._has_journal_writes = False
 
     def connect(self, disk: Disk) -> None:
         """Set the disk to load from. This must precede ``begin_loading``."""
@@ -57,6 +79,11 @@ class DataLoader:
     def verifies_checksums(self) -> bool:
         """Whether the checksum of an RDB file is verified (rdbchecksum)."""
         return self.engine.config.rdbchecksum
+
+    @property
+    def has_found_log(self) -> bool:
+        """Whether the start has found a journal or an AOF to load, even one without writes."""
+        return bool(self._journal) or "aof" in self.sources or self.is_damaged
 
     # At startup
 
@@ -74,108 +101,91 @@ class DataLoader:
                 "use another dir. To leave the group with its data, run SAVE on it and copy the "
                 "RDB file."
             )
-        aof = self._aof
-        aof.prepare()
+        self._aof.prepare()
         config = self.engine.config
-        if config.startup_guard:
-            try:
-                uses_aof = self._prefers_aof(disk)
-            except OSError as error:
-                raise AofError(f"Can't examine the data in {disk.folder}: {error}") from error
+        try:
+            self._read_labels()
+            uses_aof = config.appendonly and self._prefers_aof(disk)
+        except OSError as error:
+            raise AofError(f"Can't examine the data in {disk.folder}: {error}") from error
+        loading = self._open_aof(disk) if uses_aof else self._open_snapshot(disk)
+        if loading is None:
+            self._finish(UNWRITTEN, uses_aof=uses_aof)
         else:
-            uses_aof = config.appendonly
-        if uses_aof:
-            if loading := aof.begin_loading(self):
-                self.set_loading(loading)
-                return True
-            if disk.exists(config.dbfilename):
-                self.engine.log(
-                    "warning",
-                    f"Warning: there is no append-only file, and with startup-guard no, "
-                    f"{config.dbfilename} is not loaded in its place.",
-                )
-            aof.open()
-            return False
-        name = config.dbfilename
+            self.set_loading(loading)
+        return loading is not None
+
+    def _read_labels(self) -> None:
+        """Find out which snapshot there is, its journal, and whether the AOF is switched off."""
+        config, snapshot = self.engine.config, self._saver.place()
+        has_journal = bool(config.save and journal_files.all_files(snapshot))
+        with contextlib.suppress(OSError):  # If the snapshot is needed, loading it reports that.
+            if has_journal or config.notes_positions:
+                self._label = label_of(*snapshot)
+        if has_journal:
+            try:
+                self._journal = journal_files.chain(snapshot, self._label.name)
+                end = position_of(snapshot.disk, list(self._journal))
+            except OSError as error:
+                self._report_damage(str(error))
+                self._journal, end = {}, UNWRITTEN
+            is_rewritten = journal_files.base(snapshot) in self._journal
+            self._has_journal_writes = is_rewritten or end != UNWRITTEN
+        marks = [each.get(AOF_END) for each in (self._label.head.fields, *self._journal.values())]
+        if any(marks) and (aof_end := self._aof.files.end()) in marks:
+            self._aof.stopped_at = aof_end
+
+    def _prefers_aof(self, disk: Disk) -> bool:
+        """Return whether to start from the AOF, even from a new one. Raises AofError, OSError."""
+        config, files = self.engine.config, self._aof.files
+        if not config.protect_files:
+            return True
+        files.upgrade_legacy_file()
+        files.check_unlisted()
+        if files.manifest.empty:
+            return not (self._has_journal_writes or self._has_snapshot(disk))
+        return not self._aof.stopped_at
+
+    def _has_snapshot(self, disk: Disk) -> bool:
+        """Return whether the RDB file exists. Raises AofError if its disk seems to be missing."""
+        config = self.engine.config
+        folder, name = disk.resolve(config.dbfilename)
+        if config.protect_files and folder is not disk and not folder.exists(name):
+            raise AofError(
+                f"{config.dbfilename} is a link to {name} in {folder.folder}, which does not "
+                "exist. Mount its disk. To start without it, remove the link, or start once with "
+                "protect-files no."
+            )
+        return folder.exists(name)
+
+    def _open_aof(self, disk: Disk) -> AofLoading | None:
+        loading = self._aof.begin_loading(self)
+        name = self.engine.config.dbfilename
+        if loading is None and disk.exists(name):
+            self.engine.log(
+                "warning",
+                f"Warning: there is no append-only file, and with protect-files no, {name} is not "
+                "loaded in its place.",
+            )
+        return loading
+
+    def _open_snapshot(self, disk: Disk) -> Loading | AofLoading | None:
+        name = self.engine.config.dbfilename
         try:
             file = disk.open(name)
         except FileNotFoundError:
-            return False
+            self._has_snapshot(disk)
+            return self._open_journal() if self._has_journal_writes else None
         except OSError as error:
             raise LoadError(
                 f"Fatal error: can't open the RDB file {name} for reading: {error.strerror}"
             ) from error
-        self.set_loading(Loading(self, file))
-        return True
+        return Loading(self, file, keeps_expired=self._has_journal_writes)
 
-    def _prefers_aof(self, disk: Disk) -> bool:
-        """Return whether to start from the AOF, even from a new one, and not from the snapshot.
-
-        Raises AofError if newer data would be ignored, and OSError.
-        """
-        config, aof = self.engine.config, self._aof
-        folder, name = disk.resolve(config.dbfilename)
-        if folder is not disk and not folder.exists(name):
-            raise AofError(
-                f"{config.dbfilename} is a link to {name} in {folder.folder}, which does not "
-                "exist. Mount its disk. To start without it, remove the link, or start once with "
-                "startup-guard no."
-            )
-        if config.appendonly:
-            aof.files.upgrade_legacy_file()
-            aof.files.check_unlisted()
-        elif aof.saver.claims.is_aof_foreign():
-            return False
-        sizes = aof.files.sizes()
-        if not sizes:
-            return config.appendonly and not disk.exists(config.dbfilename)
-        age = snapshot_age(disk, config.dbfilename, sizes)
-        if not config.appendonly:
-            if age in (Age.OLDER, Age.OLDER_IN_LATER_FILE):
-                self._take_aof_once(disk, list(sizes))
-                return True
-            aof.supersede()
-            return False
-        if age is Age.NEWER:
-            self.engine.log("warning", f"Loading {config.dbfilename}, which is newer than the AOF.")
-            return False
-        if age in (Age.UNCLEAR, Age.OLDER_IN_LATER_FILE):
-            self._set_snapshot_aside(disk)
-        return True
-
-    def _take_aof_once(self, disk: Disk, paths: list[str]) -> None:
-        """Prepare to load an AOF that is newer than the snapshot, although ``appendonly`` is no.
-
-        A crash after CONFIG SET appendonly yes leaves such files. Raises AofError if the snapshot
-        may be meant.
-        """
-        snapshot, name = self.engine.config.dbfilename, paths[0].partition("/")[0]
-        if not is_left_behind(disk, snapshot, paths):
-            raise AofError(
-                f"With appendonly no, the newest data in {disk.folder} would be ignored: that "
-                f"of {name}. Start with appendonly yes, or move {name} away to load {snapshot}."
-            )
-        if refusal := self._aof.saver.claims.take_aof():  # Loading can cut off a damaged end.
-            raise AofError(refusal)
-        self.engine.log(
-            "warning",
-            f"Loading {name}, which has the newest data. With appendonly no, it gets no further "
-            "writes.",
-        )
-
-    def _set_snapshot_aside(self, disk: Disk) -> None:
-        """Rename a snapshot that may have other data than the AOF, before a save replaces it."""
-        if self._aof.saver.claims.is_snapshot_foreign():
-            return
-        config = self.engine.config
-        name = free_name(disk, f"{config.dbfilename}.unused")
-        disk.rename(config.dbfilename, name)
-        self.engine.log(
-            "warning",
-            f"The data comes from the AOF. So that no save replaces {config.dbfilename}, it is now "
-            f"{name}. To load that instead: stop, rename it back, and move {config.appenddirname} "
-            "away.",
-        )
+    def _open_journal(self) -> AofLoading:
+        loading = AofLoading(self, self._saver.place().disk, list(self._journal), is_journal=True)
+        loading.position = self._label.position
+        return loading
 
     def load_slice(self) -> float | None:
         """Load one time slice. Return the seconds to wait before the next, or None at the end.
@@ -185,28 +195,100 @@ class DataLoader:
         loading = self.loading
         assert loading is not None
         try:
-            pause_s = loading.step()
-            if pause_s is None and isinstance(loading, Loading):
-                dataset = self.install_dataset(loading)
-                for job in self.on_loaded:
-                    job(dataset)
+            if (pause_s := loading.step()) is not None:
+                return pause_s
+            if isinstance(loading, Loading):
+                self._on_snapshot_read(loading)
+            else:
+                self._on_commands_read(loading)
         except LoadError:
             self.set_loading(None)
             raise
-        if pause_s is None:
-            self.set_loading(None)
-            elapsed_s = (self.engine.clock_ns() - loading.start_ns) / 1e9
-            source = "disk" if isinstance(loading, Loading) else "append only file"
-            self.engine.log("notice", f"DB loaded from {source}: {elapsed_s:.3f} seconds")
-            if isinstance(loading, AofLoading):
-                self.keys_loaded = loading.keys_loaded
-                self.keys_expired = loading.keys_expired
-                self._aof.loaded(loading)
-            if self.engine.config.appendonly:
-                self._aof.open(anew=isinstance(loading, Loading))
-            elif isinstance(loading, AofLoading):
-                self._aof.supersede()
-        return pause_s
+        return None if self.loading is None else 0.0
+
+    def _on_snapshot_read(self, loading: Loading) -> None:
+        dataset = self.install_dataset(loading)
+        self._log_loaded("snapshot", "disk", loading)
+        if self._has_journal_writes:
+            self.set_loading(self._open_journal())
+            return
+        self._finish(self._label.position, dataset=dataset)
+
+    def _on_commands_read(self, loading: AofLoading) -> None:
+        if loading.is_journal:
+            self.sources.append("journal")
+            if loading.damage:
+                self._report_damage(loading.damage)
+        else:
+            self._log_loaded("aof", "append only file", loading)
+            self.is_damaged = bool(loading.damage)
+            self.keys_loaded, self.keys_expired = loading.keys_loaded, loading.keys_expired
+            self._aof.loaded(loading)
+        self._finish(loading.position, uses_aof=not loading.is_journal)
+
+    def _log_loaded(self, source: str, in_log: str, loading: Loading | AofLoading) -> None:
+        self.sources.append(source)
+        elapsed_s = (self.engine.clock_ns() - loading.start_ns) / 1e9
+        self.engine.log("notice", f"DB loaded from {in_log}: {elapsed_s:.3f} seconds")
+
+    def _report_damage(self, reason: str) -> None:
+        self.is_damaged = True
+        self.engine.log("warning", f"The journal is loaded only up to its damage: {reason}")
+
+    def _finish(
+        self, position: Position | None, *, uses_aof: bool = False, dataset: Dataset | None = None
+    ) -> None:
+        """Begin to write the files. ``dataset`` is the snapshot, if nothing else was loaded."""
+        config, journal = self.engine.config, self.files.journal
+        self.set_loading(None)
+        self.position = position
+        self.on_position(position)
+        if dataset is not None:
+            for job in self.on_loaded:
+                job(dataset)
+        if config.appendonly:
+            self._aof.open(anew=not uses_aof)
+        else:
+            self._warn_of_aof()
+        self.files.start(self._label)
+        if uses_aof or not config.save:
+            return
+        self.files.is_beyond_snapshot = self._has_journal_writes and self._label.name != ABSENT
+        self._keep_unloaded_journal()
+        if self.is_damaged:
+            journal.repair()
+        else:
+            journal.resume(self._label.name, self._journal)
+            journal.note_deletions(dataset.expired_keys if dataset is not None else ())
+        if config.appendonly:
+            journal.remove()  # The new AOF has its writes.
+
+    def _keep_unloaded_journal(self) -> None:
+        """Keep a journal that is damaged or belongs to another snapshot, if it has other data."""
+        snapshot, position = self._saver.place(), self._saver.position()
+        names = journal_files.all_files(snapshot)
+        if not self.is_damaged:
+            names = [each for each in names if each not in self._journal]
+        with contextlib.suppress(OSError):
+            end = position_of(snapshot.disk, names)
+            is_contained = position is not None and end is not None and position.contains(end)
+            if names and (self.is_damaged or not is_contained):
+                self.kept.keep("The journal", str(end), dict.fromkeys(names, snapshot.disk))
+
+    def _warn_of_aof(self) -> None:
+        """Log that an AOF with other data is not loaded. A crash after CONFIG SET leaves one."""
+        files, position = self._aof.files, self._saver.position()
+        if files.folder is None or position is None:
+            return
+        with contextlib.suppress(OSError):
+            end = position_of(files.folder, files.manifest.names)
+            self.ignores_aof = end is None or not position.contains(end)
+            if self.ignores_aof:
+                self.engine.log(
+                    "warning",
+                    f"With appendonly no, the AOF in {files.folder.folder} is not loaded, although "
+                    "it may have other data.",
+                )
 
     # For every load
 

@@ -122,6 +122,11 @@ class Loading:
         return self._loader.reader.rest
 
     @property
+    def aux(self) -> dict[bytes, bytes]:
+        """The AUX fields read so far."""
+        return self._loader.dataset.aux
+
+    @property
     def used_memory(self) -> int:
         """The memory usage in bytes of the server that wrote the file, or 0 if not recorded."""
         return _number(self._loader.dataset.aux.get(b"used-mem", b"0"))

@@ -26,9 +26,12 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from pyredis.base.interfaces.system import ChildEnd, Disk, Input, Report
 from pyredis.engine.gates import GateOrder, rdb_save_failed
 from pyredis.persistence.claims import Claims
+from pyredis.persistence.kept import Kept
+from pyredis.persistence.labels import POSITION
 from pyredis.persistence.loading import key_delay_us
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
+from pyredis.persistence.space import DiskSpace
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import Error
 
@@ -37,6 +40,7 @@ if TYPE_CHECKING:
     from pyredis.persistence.child import ChildManager
     from pyredis.persistence.functions import Functions
     from pyredis.persistence.indexes import Indexes
+    from pyredis.persistence.position import Position
 
 CHILD_TITLE: Final = "redis-rdb-bgsave"
 SnapshotPart = Literal["data", "functions"]
@@ -57,6 +61,13 @@ class RdbFile(NamedTuple):
     disk: Disk
     name: str
 
+    @property
+    def path(self) -> str:
+        """The full path, or only the name if the directory has been deleted."""
+        with contextlib.suppress(OSError):
+            return f"{self.disk.folder}/{self.name}"
+        return self.name
+
     def open(self) -> Input:
         """Open the file for reading. Raises OSError."""
         return self.disk.open(self.name)
@@ -68,6 +79,7 @@ class BackgroundSave(NamedTuple):
     process_id: int
     dirty: int  # ks.dirty at the time of the fork
     file: RdbFile
+    fields: dict[str, str]  # from ``Saver.before_save``
     superseded: bool = False  # a newer snapshot has been written synchronously since the fork
 
 
@@ -95,7 +107,13 @@ class Saver:
         self._used_bytes = used_bytes
         self.disk: Disk | None = None
         self.claims = Claims()
-        self.aof_mark: Callable[[], dict[str, object]] = dict  # the AUX field of ``newest.py``
+        self.kept = Kept(engine, lambda: self.disk)
+        self.space = DiskSpace(engine.log)
+        self.position: Callable[[], Position | None] = lambda: None  # None if positions are off
+        # For ``data_files.py``. The first returns AUX fields, which the second gets back.
+        self.before_save: Callable[[RdbFile], dict[str, str]] = lambda file: {}
+        self.after_save: Callable[[dict[str, str], bool], None] = lambda fields, ok: None
+        self.on_removed: Callable[[], None] = lambda: None
         self.running: BackgroundSave | None = None
         self.scheduled = False
         self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
@@ -107,7 +125,6 @@ class Saver:
         self.covered = 0  # the value of ks.dirty that the last successful save covers
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
-        self.on_saved: list[Callable[[], None]] = []  # after each successful save, of any kind
         self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
         self.before_snapshot: list[Callable[[], None]] = []  # they may run in the child process
         self.reset_stats()
@@ -173,16 +190,17 @@ class Saver:
 
         On failure, log the reason and return False.
         """
-        if self.running is not None:
-            self.kill_child()
-            self.running = self.running._replace(superseded=True)
-        file, process_id = self.place(), self.engine.host.process_id
-        if not (
-            self._claim() and self._store(file, self.aof_mark(), process_id, lambda keys: None)
-        ):
+        self.supersede_background_save()
+        if not self._claim():
             return False
-        self._saved(self.engine.ks.dirty)
-        return True
+        self.child.stop_spare()
+        file = self.place()
+        fields = self.before_save(file)
+        is_saved = self._store(file, fields, self.engine.host.process_id, lambda keys: None)
+        self.after_save(fields, is_saved)
+        if is_saved:
+            self._saved(self.engine.ks.dirty)
+        return is_saved
 
     def save_in_background(self, *, in_transaction: bool, may_wait: bool) -> str:
         """Start or schedule a background save (BGSAVE) and return the status reply. Raises Error.
@@ -227,25 +245,34 @@ class Saver:
         if self.claims.is_snapshot_foreign() and not self._claim():
             self._set_status(ok=False)
             return False
-        file, mark = self.place(), self.aof_mark()
+        self.child.stop_spare()
+        file = self.place()
+        fields = self.before_save(file)
 
         def job(process_id: int, report: Report) -> bool:
-            return self._store(file, mark, process_id, report, self.child.copy)
+            return self._store(file, fields, process_id, report, self.child.copy)
 
         try:
             process_id = self.child.start("rdb", CHILD_TITLE, job, self._child_ended)
         except OSError as error:
             engine.log("warning", f"Can't save in background: fork: {error.strerror}")
+            self.after_save(fields, False)  # noqa: FBT003
             self._set_status(ok=False)
             return False
         engine.log("notice", f"Background saving started by pid {process_id}")
-        self.running = BackgroundSave(process_id, engine.ks.dirty, file)
+        self.running = BackgroundSave(process_id, engine.ks.dirty, file, fields)
         return True
 
     def kill_child(self) -> None:
         """Kill the background save, if one is running."""
         if self.running is not None:
             self.child.kill()
+
+    def supersede_background_save(self) -> None:
+        """Kill the background save, if one is running, because a newer snapshot takes its place."""
+        if self.running is not None:
+            self.kill_child()
+            self.running = self.running._replace(superseded=True)
 
     def flushed(self) -> None:
         """Handle FLUSHALL: kill any snapshot child, and save at once if save points are set.
@@ -275,6 +302,7 @@ class Saver:
         self.engine.log("notice", f"Removing the RDB file {origin}: persistence is disabled.")
         with contextlib.suppress(OSError):
             file.disk.remove(file.name)
+            self.on_removed()
 
     def abandon_background_save(self) -> None:
         """Kill the background save, if any, and delete its temporary file, before an exit."""
@@ -284,8 +312,8 @@ class Saver:
             with contextlib.suppress(OSError):
                 self.running.file.disk.remove(_temporary(self.running.process_id))
 
-    def save_before_exit(self, *, save: bool, nosave: bool, force: bool) -> None:
-        """Write the final snapshot of a SHUTDOWN.
+    def save_before_exit(self, *, save: bool, nosave: bool, force: bool) -> bool:
+        """Write the final snapshot of a SHUTDOWN. Return False if one was wanted, but has failed.
 
         The snapshot is written if ``save`` is set or save points are configured, unless ``nosave``
         is set. A failure raises Error, so that the server keeps running; with ``force`` it is only
@@ -293,16 +321,16 @@ class Saver:
         """
         log = self.engine.log
         if self.engine.loading or nosave or not (save or self.engine.config.save):
-            return
+            return True
         if self.disk is None and not save:
-            return
+            return True
         log("notice", "Saving the final RDB snapshot before exiting.")
         self.engine.host.notify_supervisor("STATUS=Saving the final RDB snapshot\n")
         if self.disk is not None and self.write_file():
-            return
+            return True
         if force:
             log("warning", "Error trying to save the DB. Exit anyway.")
-            return
+            return False
         log("warning", "Error trying to save the DB, can't exit.")
         self.engine.host.notify_supervisor("STATUS=Error trying to save the DB, can't exit.\n")
         raise Error("ERR Errors trying to SHUTDOWN. Check logs.")
@@ -331,7 +359,7 @@ class Saver:
     def _store(
         self,
         file: RdbFile,
-        mark: Mapping[str, object],
+        fields: Mapping[str, str],
         process_id: int,
         report: Report,
         copy: Snapshot | None = None,
@@ -343,8 +371,9 @@ class Saver:
                 file.disk,
                 file.name,
                 _temporary(process_id),
-                self.chunks(report, copy=copy, mark=mark),
+                self.chunks(report, copy=copy, fields=fields),
                 gradual=config.rdb_save_incremental_fsync,
+                space=self.space,
             )
         except StoreError as error:
             self.engine.log("warning", str(error))
@@ -359,13 +388,13 @@ class Saver:
         aof_base: bool = False,
         parts: Collection[SnapshotPart] = ALL,
         copy: Snapshot | None = None,
-        mark: Mapping[str, object] | None = None,
+        fields: Mapping[str, str] | None = None,
     ) -> Iterator[bytes]:
         """Yield an RDB snapshot in chunks, reporting progress and applying rdb-key-save-delay.
 
         ``parts`` selects what to include: "data", "functions" or both. ``aof_base`` marks the
-        snapshot as the base file of an AOF. ``copy`` is written instead of the live data. ``mark``
-        has further AUX fields.
+        snapshot as the base file of an AOF. ``copy`` is written instead of the live data.
+        ``fields`` are further AUX fields.
         """
         engine = self.engine
         config = self.engine.config
@@ -399,8 +428,8 @@ class Saver:
         functions = snapshot.functions if "functions" in parts else []
         dbs = snapshot.keyspace.dbs if "data" in parts else []
         indexes = snapshot.indexes if "data" in parts else None
-        fields = {**snapshot.aux, "aof-base": int(aof_base), **(mark or {})}
-        aux = [(name.encode(), str(value).encode()) for name, value in fields.items()]
+        by_name = {**snapshot.aux, "aof-base": int(aof_base), **(fields or {})}
+        aux = [(name.encode(), str(value).encode()) for name, value in by_name.items()]
         for chunk in write(dbs, aux, functions, options, on_key, on_newer, indexes):
             yield chunk
             if delay_us and fresh:
@@ -424,9 +453,16 @@ class Saver:
             "used-mem": self._used_bytes(),
             "aof-base": 0,
         }
+        if (position := self.position()) is not None:
+            fields[POSITION] = position
         for provider in self.aux_providers:
             fields |= provider()
         return Snapshot(engine.ks, list(self.functions.texts()), self.indexes.saved(), fields)
+
+    def has_data(self) -> bool:
+        """Return whether this server has anything that a snapshot would keep."""
+        has_keys = any(db.data for db in self.engine.ks.dbs)
+        return has_keys or bool(self.functions.texts()) or self.indexes.saved() is not None
 
     # Save points and child exit
 
@@ -461,6 +497,8 @@ class Saver:
         assert running is not None
         self.running = None
         self.on_child_exit()
+        if not running.superseded and running.file.path == self.place().path:
+            self.after_save(running.fields, end.succeeded)
         if end.succeeded:
             engine.log("notice", "Background saving terminated with success")
             self._saved(running.dirty)
@@ -482,8 +520,6 @@ class Saver:
         self.last_save_s = self.now_s
         self._saved_ms = self.engine.monotonic_ms
         self._set_status(ok=True)
-        for job in self.on_saved:
-            job()
 
     # Refusing writes
 

@@ -6,12 +6,12 @@ unchanged and the temporary file is removed.
 """
 
 import contextlib
-import itertools
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
+    from pyredis.persistence.space import DiskSpace
 
 SYNC_INTERVAL_BYTES: Final = 4 << 20
 """The number of bytes between incremental fsyncs. A single fsync of several gigabytes at the end
@@ -23,15 +23,21 @@ class StoreError(Exception):
 
 
 def store(
-    disk: Disk, name: str, temporary: str, chunks: Iterable[bytes], *, gradual: bool = True
+    disk: Disk,
+    name: str,
+    temporary: str,
+    chunks: Iterable[bytes],
+    *,
+    gradual: bool = True,
+    space: DiskSpace | None = None,
 ) -> None:
     """Atomically replace the file ``name`` with ``chunks``, using the file ``temporary``.
 
-    With ``gradual``, fsync after every ``SYNC_INTERVAL_BYTES``. Raises StoreError. The old file is
-    then unchanged, unless only the final directory fsync failed: in that case the new file is
-    already in place.
+    With ``gradual``, fsync after every ``SYNC_INTERVAL_BYTES``. ``space`` makes room on a full
+    disk. Raises StoreError. The old file is then unchanged, unless only the final directory fsync
+    failed: in that case the new file is already in place.
     """
-    _fill(disk, temporary, chunks, gradual)
+    _fill(disk, temporary, iter(chunks), gradual, space)
     try:
         disk.rename(temporary, name)
     except OSError as error:
@@ -47,13 +53,9 @@ def store(
         raise StoreError(f"Failed to fsync directory while saving DB: {error.strerror}") from error
 
 
-def free_name(disk: Disk, name: str) -> str:
-    """Return ``name`` if no file has it, or else the first unused of ``name-2``, ``name-3``..."""
-    names = itertools.chain([name], (f"{name}-{number}" for number in itertools.count(2)))
-    return next(each for each in names if not disk.exists(each))
-
-
-def _fill(disk: Disk, temporary: str, chunks: Iterable[bytes], gradual: bool) -> None:
+def _fill(
+    disk: Disk, temporary: str, chunks: Iterator[bytes], gradual: bool, space: DiskSpace | None
+) -> None:
     try:
         file = disk.create(temporary)
     except OSError as error:
@@ -66,7 +68,10 @@ def _fill(disk: Disk, temporary: str, chunks: Iterable[bytes], gradual: bool) ->
     try:
         try:
             for chunk in chunks:
-                file.write(chunk)
+                if space is None:
+                    file.write(chunk)
+                else:
+                    space.write(file, chunk, chunks)
                 unsynced_bytes += len(chunk)
                 if gradual and unsynced_bytes >= SYNC_INTERVAL_BYTES:
                     step = "fsync"

@@ -24,6 +24,7 @@ README.md has the terms. The first four files are the algorithm:
     guard/                   the startup guard: a primary takes lost data back from a replica
     divergence.py            how a replica stops at a command that fails
     markers.py               the file in which it keeps that state
+    positions.py             which writes the data has, derived from the stream
     saved_history.py         the replication ID and offset in an RDB file
     local_expiry.py          expiration of keys whose TTL was set on a writable replica
     role.py                  ``Replication``, which connects these and changes the server's role

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 from pyredis.persistence.saver import ALL
 
 if TYPE_CHECKING:
+    from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
 
 
@@ -68,7 +69,7 @@ class AttachedReplica:
         self.port = 0  # its listening port
         self.announced_host = ""
         self.capabilities: set[str] = set()
-        self.offers: set[str] = set()  # the capabilities that concern the startup guard
+        self.offers: dict[str, str] = {}  # the capabilities that concern the guard, by name
         self.uses_sync = False  # it sent SYNC, so it has no offsets and never acknowledges
         self.rdb_only = False  # a tool that wants the snapshot and no more
         self.snapshot_parts = ALL  # the parts of the snapshot that it requested
@@ -124,6 +125,11 @@ class AttachedReplica:
     def name(self) -> str:
         """The replica's ``host:port``, for log messages."""
         return f"{self.host}:{self.port or '<unknown-replica-port>'}"
+
+    def answer_later(self, engine: Engine, line: bytes) -> None:
+        """Send the line that answers a PSYNC whose handler has returned no reply."""
+        self.session.out.append(line + b"\r\n")
+        engine.queue_output(self.session)
 
     def lag_s(self, monotonic_ms: int) -> int:
         """Return the seconds since the replica's last acknowledgement."""

@@ -1,8 +1,7 @@
-"""A full synchronization on the server that receives it: from +FULLRESYNC to the new history.
+"""A full synchronization on the replica: from +FULLRESYNC to the new history.
 
 ``incoming_snapshot.py`` stores and loads the bytes. This module drives it, and decides what follows
-from its success or failure. The receiver is a replica, or a primary that takes its data back from
-one (``guard/take_back.py``).
+from its success or failure.
 
 Model: Redis' ``readSyncBulkPayload``.
 """
@@ -105,10 +104,6 @@ class SnapshotReceiver:
             return
         if dataset is None:
             return
-        if replication.take_back.source is not None:
-            self._close()
-            replication.take_back.on_loaded(dataset)
-            return
         self._install_history(dataset)
         self._close()
         replication.perform(replication.replica.loaded(self._engine.monotonic_ms, ok=True))
@@ -145,11 +140,13 @@ class SnapshotReceiver:
         replication.own_writes.found = saved.is_present and not saved.is_valid
         primary.ensure_backlog()
         primary.force_select()
-        if self.snapshot is not None and not self.snapshot.direct:
-            replication.guard.origin.on_snapshot_kept()
+        assert self.snapshot is not None
+        primary.positions.adopt(self.snapshot.position)
         replication.open_stream()
         replication.hooks.on_snapshot(dataset.aux)
         self._engine.data_replaced()
+        if self.snapshot.rdb_file is not None:
+            self._loader.files.after_sync(self.snapshot.rdb_file)
 
     def _fail(self, error: IncomingSnapshotError) -> None:
         """Handle a snapshot that could not be received or loaded.
@@ -160,9 +157,6 @@ class SnapshotReceiver:
         replication, engine = self._replication, self._engine
         self._close()
         self._announced = None
-        if replication.take_back.source is not None:
-            replication.take_back.fail(str(error).split("\n")[-1])
-            return
         is_repeated = bool(error.content_error) and error.content_error == self._last_content_error
         self._last_content_error = error.content_error
         if error.is_permanent or is_repeated:

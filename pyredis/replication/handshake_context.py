@@ -65,7 +65,7 @@ class ServerHandshakeContext:
         replication = self._replication
         if replication.address is None:  # We take our data back; a diskless snapshot would wait.
             return ["psync2"]
-        return ["eof", "psync2", *replication.guard.origin.capabilities()]
+        return ["eof", "psync2", *replication.guard.recorder.capabilities()]
 
     def psync_request(self) -> tuple[str, int]:
         """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.

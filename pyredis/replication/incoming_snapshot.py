@@ -17,12 +17,14 @@ before loading in the first two modes. Clients see no difference: they get LOADI
 import contextlib
 from typing import TYPE_CHECKING, Final
 
+from pyredis.persistence.labels import as_fields, position_in
 from pyredis.persistence.loading import LoadError, Loading
 from pyredis.persistence.saver import RdbFile
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Output
     from pyredis.persistence.loader import DataLoader
+    from pyredis.persistence.position import Position
     from pyredis.persistence.rdb.dataset import Dataset
     from pyredis.persistence.saver import Saver
 
@@ -44,8 +46,6 @@ class IncomingSnapshotError(Exception):
 def loads_directly(saver: Saver) -> bool:
     """Return whether a snapshot starting now would be parsed from the socket, without a file."""
     mode = saver.engine.config.repl_diskless_load
-    if saver.engine.role == "master" and not saver.engine.config.save:
-        return True  # It takes its data back, and must not find this snapshot at a later start.
     empty = not any(db.data for db in saver.engine.ks.dbs)
     return mode in ("swapdb", "flushdb") or (mode == "on-empty-db" and empty) or saver.disk is None
 
@@ -72,7 +72,8 @@ class IncomingSnapshot:
         self.loading: Loading | None = None
         self._output: Output | None = None
         self._disk: Disk | None = None  # the directory of the temporary file
-        self._rdb_file: RdbFile | None = None  # the file, once it has been renamed
+        self.rdb_file: RdbFile | None = None  # the file, once it has been renamed
+        self.position: Position | None = None  # of the snapshot, if it is known
         self._name = ""
         self._unsynced_bytes = 0
         self._is_complete = False
@@ -113,12 +114,13 @@ class IncomingSnapshot:
             return
         assert self._output is not None
         try:
-            self._output.write(data)
+            self._saver.space.write(self._output, data)
             self._unsynced_bytes += len(data)
             if self._unsynced_bytes >= _SYNC_INTERVAL_BYTES and not self._output.syncing:
                 self._unsynced_bytes = 0
                 self._output.sync_in_background()
         except OSError as error:
+            self._loader.files.journal.pause(error.strerror or "")  # so that it can give way
             raise IncomingSnapshotError(
                 f"Cannot write the primary's snapshot to disk: {error.strerror}"
             ) from error
@@ -146,7 +148,7 @@ class IncomingSnapshot:
             return
         assert self._output is not None
         assert self._disk is not None
-        self._saver.kill_child()  # what it saves is about to be replaced
+        self._saver.supersede_background_save()  # what it saves is about to be replaced
         try:
             output, self._output = self._output, None
             with contextlib.closing(output):
@@ -176,6 +178,9 @@ class IncomingSnapshot:
             if pause_s is not None:
                 self._next_ms = self._engine.monotonic_ms + round(pause_s * 1000)
                 return None
+            self.position = position_in(as_fields(loading.aux))
+            if loading.done:
+                self._loader.files.keep_data(self.position)
             return self._loader.install_dataset(
                 loading,
                 lazily=self._engine.config.replica_lazy_flush,
@@ -193,10 +198,12 @@ class IncomingSnapshot:
         assert disk is not None
         if self._saver.claims.is_snapshot_foreign():
             return  # This server has no save points, and shares its folder.
+        self._saver.child.stop_spare()
+        self._loader.files.before_sync(RdbFile(disk, name), self.position)
         try:
             disk.rename(self._name, name)
             self._name = ""
-            self._rdb_file = RdbFile(disk, name)
+            self.rdb_file = RdbFile(disk, name)
             disk.sync_directory()
         except OSError as error:
             raise IncomingSnapshotError(
@@ -214,8 +221,8 @@ class IncomingSnapshot:
             self._loader.set_loading(None)
         elif self.loading is not None:
             self.loading.close()
-        if self._rdb_file is not None:
-            self._saver.remove_sync_file("obtained from the master", self._rdb_file)
+        if self.rdb_file is not None:
+            self._saver.remove_sync_file("obtained from the master", self.rdb_file)
         self.loading = None
         if self._output is not None:
             with contextlib.suppress(OSError):

@@ -55,14 +55,10 @@ class Stream(NamedTuple):
     data: bytes
 
 
-class PieceWanted(NamedTuple):
-    """The primary asks for the next piece of our snapshot. The caller calls ``give_back``."""
+class OtherAnswer(NamedTuple):
+    """A status other than +FULLRESYNC or +CONTINUE. The caller calls ``respond`` or ``drop``."""
 
-
-class SetAsideWanted(NamedTuple):
-    """The primary, which has this ID, has lost our data and goes on without it."""
-
-    replid: str
+    line: bytes
 
 
 class FailoverRefused(NamedTuple):
@@ -84,8 +80,7 @@ Effect = (
     | SnapshotData
     | SnapshotEnd
     | Stream
-    | PieceWanted
-    | SetAsideWanted
+    | OtherAnswer
     | FailoverRefused
     | Failed
     | Log

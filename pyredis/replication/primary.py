@@ -34,6 +34,7 @@ from pyredis.replication.downstream.refusals import log_refusal
 from pyredis.replication.downstream.snapshots import OutgoingSnapshots
 from pyredis.replication.downstream.timers import Timers
 from pyredis.replication.history import Refusal
+from pyredis.replication.positions import PositionTracker
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -73,6 +74,7 @@ class Primary:
         self._why_no_full_sync = why_no_full_sync
 
         self.history = history
+        self.positions = PositionTracker(engine, history)
         self.backlog: Backlog | None = None
         self.selected = -1  # the database of the stream's last SELECT; -1 forces a new SELECT
 
@@ -114,6 +116,7 @@ class Primary:
     def append_to_stream(self, wire: bytes) -> None:
         """Append bytes to the stream: advance the offset, and feed the backlog and the replicas."""
         self.history.offset += len(wire)
+        self.positions.note_stream(wire)
         if self.backlog is not None:
             self.backlog.append(wire)
         self.sent_bytes += len(wire) * len(self._online)
@@ -132,13 +135,8 @@ class Primary:
         """Be one of the engine's feeds while this server is a primary with a backlog or AOF."""
         engine = self.engine
         needs_offsets = self.backlog is not None or engine.config.appendonly
-        is_needed = engine.role == "master" and needs_offsets
-        if is_needed and self not in engine.feeds:
-            engine.feeds.append(self)
-            engine.update_observers()
-        elif not is_needed and self in engine.feeds:
-            engine.feeds.remove(self)
-            engine.update_observers()
+        engine.set_feed(self, wanted=engine.role == "master" and needs_offsets)
+        self.positions.set_stream(has_stream=self.backlog is not None or engine.role != "master")
 
     # The answer to PSYNC
 
@@ -160,7 +158,7 @@ class Primary:
             raise Error("ERR Filtered replica requires EOF capability")
         self.engine.log("notice", f"Replica {replica.name} asks for synchronization")
         if (answer := self._guard.answer(replica, replid.lower(), offset - 1)) is not None:
-            return answer  # This server has lost data in a restart, and the replica has it.
+            return answer  # This server may have lost data in a restart.
         if not uses_sync:
             refusal = self.history.why_no_partial_resync(self.backlog, replid, offset)
             if refusal is None:
@@ -271,6 +269,7 @@ class Primary:
     def ensure_backlog(self) -> None:
         """Create the backlog if there is none. On a primary this also starts the stream."""
         if self.backlog is None:
+            self.positions.set_stream(has_stream=True)  # This may advance the offset.
             size = self.engine.config.repl_backlog_size
             self.backlog = Backlog(size, self.history.offset)
             self.timers.restart_backlog_ttl()

@@ -16,8 +16,6 @@
    the older SYNC, which has no offsets or acknowledgements.
 4. If the primary cannot continue at that offset, it sends a snapshot first (``transfer.py``). While
    the replica loads the snapshot it does not read the link, so the stream waits on the primary.
-5. A primary that has lost its data asks for the replica's instead (``guard/give_back.py``). If it
-   is too late for that, it asks the replica to save its data first (``guard/set_aside.py``).
 
 Each method returns *outcomes*, which the caller (``role.py``) carries out. For ``Connect``,
 ``Send`` and ``Close``, it uses the socket. After ``SnapshotEnd`` it loads the snapshot, and calls
@@ -56,17 +54,14 @@ from pyredis.base.interfaces.machine import (
 from pyredis.base.version import VALKEY_REPLICA_VERSION
 from pyredis.config.config import encode
 from pyredis.protocol.resp import encode_command
-from pyredis.replication.guard.give_back import REQUEST
-from pyredis.replication.guard.set_aside import SET_ASIDE
 from pyredis.replication.history import NO_OFFSET
 from pyredis.replication.outcomes import (
     Continue,
     Failed,
     FailoverRefused,
     FullSync,
+    OtherAnswer,
     Outcome,
-    PieceWanted,
-    SetAsideWanted,
     SnapshotEnd,
     SnapshotStart,
     Stream,
@@ -324,10 +319,10 @@ class Replica:
             self._out.append(Hold(self._link) if wanted else Resume(self._link))
         return self._take_outputs()
 
-    def give_back(self, piece: bytes) -> list[Outcome]:
-        """Send a piece of our own snapshot, after ``PieceWanted``. An empty one is the last."""
+    def respond(self, *argv: bytes) -> list[Outcome]:
+        """Send a command after ``OtherAnswer``. The primary answers it like PSYNC."""
         if self.state is State.RECEIVE_PSYNC_REPLY:
-            self._send(b"REPLCONF", b"snapshot", piece)
+            self._send(*argv)
         return self._take_outputs()
 
     def drop(self, now_ms: int, reason: str, wait_ms: int = 0) -> list[Outcome]:
@@ -602,12 +597,8 @@ class Replica:
             self._on_fullresync(line)
         elif line.startswith(b"+CONTINUE"):
             self._on_continue(now_ms, line)
-        elif line == b"+" + REQUEST:
-            self._out.append(PieceWanted())
-        elif line.startswith(b"-" + SET_ASIDE):
-            if not self._postpone_full_sync():
-                self._abort_attempt("notice", "The primary does not know this replica's data.")
-                self._out.append(SetAsideWanted(_text(line.partition(b" ")[2])))
+        elif line.startswith(b"+") and not self._failover:
+            self._out.append(OtherAnswer(line))
         elif line.startswith(_TRANSIENT_ERRORS) or self._failover:
             if self._failover:
                 self._out.append(FailoverRefused(_text(line)))
@@ -640,14 +631,9 @@ class Replica:
         else:
             self._abort_attempt("warning", "Master replied with wrong +FULLRESYNC syntax.")
 
-    def _postpone_full_sync(self) -> bool:
-        """End the attempt if our data must not be replaced now, and return whether it has ended."""
+    def _expect_snapshot(self, sync: FullSync) -> None:
         if (reason := self._why_no_full_sync()) is not None:
             self._abort_attempt("warning", f"Full resync postponed: {reason}")
-        return reason is not None
-
-    def _expect_snapshot(self, sync: FullSync) -> None:
-        if self._postpone_full_sync():
             return
         self._out.append(sync)
         self._has_offsets = sync.offset != NO_OFFSET

@@ -25,6 +25,7 @@ from pyredis.protocol.quoting import split_args
 
 _DIRECTIVES: Final = """
     repl-* replica-* min-replicas-* cluster-* ha-* startup-guard auto-failover-on-shutdown
+    journal protect-files
     propagation-error-behavior save appendonly appendfsync no-appendfsync-on-rewrite aof-*
     auto-aof-* rdb* key-load-delay loading-* stop-writes-on-bgsave-error shutdown-* maxmemory*
     lfu-* lazyfree-* active-expire-effort maxclients timeout tcp-keepalive client-* hz dynamic-hz

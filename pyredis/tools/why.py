@@ -31,6 +31,7 @@ from pyredis.tools.cluster.inspector import connect_to_peer
 from pyredis.tools.cluster.tasks import stuck_tasks
 from pyredis.tools.cluster.views import read_view
 from pyredis.tools.console import Arguments, ToolError, reading_replies
+from pyredis.tools.doctor.pitfalls import recoveries
 from pyredis.tools.login import add_sentinel_login, add_server, locate
 from pyredis.tools.up import control
 from pyredis.tools.why_verdicts import DATA_TOPICS, MIGRATION_TOPIC, Answers, Migration, verdict_on
@@ -97,6 +98,8 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
 
     own = first.host, first.port
     with Client(first, _TIMEOUT_S) as client, reading_replies(first.name):
+        for phrase in recoveries(client.info("persistence")):
+            print(f"{first.name} {phrase}.")
         server = client.info("server")
         mode = server.get("redis_mode") or server.get("server_mode")  # Valkey's
         if mode == "cluster":

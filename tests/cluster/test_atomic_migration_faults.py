@@ -6,12 +6,14 @@ from pyredis.cluster.extensions.open_slots import OpenSlot
 from pyredis.cluster.model import messages
 from pyredis.cluster.rules import claims
 from tests.cluster.migration_group import FIRST, LAST, Shards, assert_moved, cluster_info, key
+from tests.support.saving import LIBRARY
 
 
 def test_a_target_that_has_restarted_empty_imports_only_after_its_data_is_back() -> None:
     """Like any load of a dataset, the copy from its replica cancels an import that waits."""
     shards = Shards(replicas=True)
     names = shards.fill()
+    shards.target("FUNCTION", "LOAD", LIBRARY)  # something to take back
     shards.target.kill()
     shards.refusing.add(shards.target.name)
     shards.target.boot()

@@ -71,7 +71,7 @@ def test_no_kind_of_save_succeeds_if_a_sync_fails(changed: RecordedServer, call:
         assert isinstance(changed("SAVE"), ReplyError)
         assert isinstance(changed("SHUTDOWN"), ReplyError)
         changed("BGSAVE")
-        assert set(end_of_child(changed).written) == {"dump.rdb"}
+        assert not [name for name in end_of_child(changed).written if "temp" in name]
     assert changed.info("persistence")["rdb_last_bgsave_status"] == "err"
     assert rdb_outcomes(*changed.moments) <= {"old", "new"}
     assert rdb_outcomes(changed.ask("SAVE")) == {"new"}

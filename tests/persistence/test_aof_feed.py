@@ -11,7 +11,7 @@ from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support.clocks import TickingClock
 from tests.support.disks import safe_bytes
-from tests.support.simlog import SET_A, again, info, names
+from tests.support.simlog import SET_A, again, commands_in, info, names
 from tests.support.simserver import SimServer
 
 INCREMENT = "appendonlydir/appendonly.aof.1.incr.aof"
@@ -23,12 +23,12 @@ def server(**settings: Any) -> SimServer:
 
 
 def written(sim: SimServer) -> bytes:
-    return sim.disk.files()[INCREMENT]
+    return commands_in(sim.disk.files()[INCREMENT])
 
 
 def after_power_cut(sim: SimServer) -> bytes:
     """Return the data that are guaranteed to survive a power loss."""
-    return safe_bytes(sim.disk, INCREMENT)
+    return commands_in(safe_bytes(sim.disk, INCREMENT))
 
 
 def wire(*commands: tuple[bytes, ...]) -> bytes:

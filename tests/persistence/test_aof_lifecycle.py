@@ -91,12 +91,12 @@ def test_all_data_survive_a_restart(preamble: str, rewritten: bool) -> None:
     assert server("XINFO", "STREAM", "empty")[7] == 0 or server("XLEN", "empty") == 0
 
 
-def test_without_the_guard_an_rdb_file_alone_is_not_loaded() -> None:
+def test_without_protection_an_rdb_file_alone_is_not_loaded() -> None:
     disk = SimDisk()
     server = SimServer(disk, appendonly="no")
     server("SET", "a", 1)
     server("SAVE")
-    server = again(server, startup_guard="no")
+    server = again(server, protect_files="no")
     assert server("DBSIZE") == 0
     assert any("dump.rdb is not loaded" in line for line in server.log)
 

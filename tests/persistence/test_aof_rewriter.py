@@ -11,10 +11,12 @@ from pyredis.server.inmemory.disk import PowerCut, SimDisk
 from tests.support.disks import safe_bytes
 from tests.support.simlog import (
     FOLDER,
+    LIKE_REDIS,
     SCHEDULED,
     SET_A,
     STARTED,
     again,
+    commands_in,
     info,
     manifest,
     names,
@@ -279,7 +281,8 @@ def test_failed_rewrites_back_off_from_the_third_up_to_an_hour() -> None:
 def test_settings_decide_whether_a_doubled_aof_is_rewritten(
     setting: str, value: object, starts: bool
 ) -> None:
-    server = SimServer(SimDisk(), aof_use_rdb_preamble="no", auto_aof_rewrite_min_size=1)
+    settings = {"aof_use_rdb_preamble": "no", "auto_aof_rewrite_min_size": 1}
+    server = SimServer(SimDisk(), **settings, **LIKE_REDIS)  # positions would add to the sizes
     server("SET", "a", 0)
     server("SET", "a", 1)
     rewrite(server)
@@ -363,7 +366,7 @@ def test_the_first_rewrite_syncs_the_commands_that_ran_meanwhile() -> None:
     server("SET", "a", 1)
     server.children.finish()
     server.tick()
-    assert safe_bytes(server.disk, FOLDER + "appendonly.aof.1.incr.aof") == SET_A
+    assert commands_in(safe_bytes(server.disk, FOLDER + "appendonly.aof.1.incr.aof")) == SET_A
 
 
 def test_a_first_rewrite_without_a_manifest_leaves_no_files() -> None:
@@ -378,7 +381,7 @@ def test_a_first_rewrite_without_a_manifest_leaves_no_files() -> None:
 def test_a_rewrite_that_the_server_kills_is_no_failure() -> None:
     server = SimServer(SimDisk())
     server("BGREWRITEAOF")
-    server.node.aof.prepare_exit(force=False)
+    server.node.aof.prepare_exit(force=False, nosave=False)
     assert server.children.killed
     assert not any(name.startswith("temp") for name in names(server.disk))
     server.tick()

@@ -65,7 +65,7 @@ def test_a_transaction_that_a_crash_has_cut_does_not_take_in_later_writes() -> N
     server = SimServer(SimDisk())
     server.feed(("SELECT", 3), ("MULTI",), ("SET", "a", 1), ("SET", "b", 2), ("EXEC",))
     name = last_file(server)
-    put(server.disk, name, server.disk.files()[name].removesuffix(encode_command([b"EXEC"])))
+    put(server.disk, name, server.disk.files()[name].partition(encode_command([b"EXEC"]))[0])
     server = again(server)
     server("SET", "c", 3)
     restarted = again(server)

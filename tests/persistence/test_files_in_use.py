@@ -178,7 +178,7 @@ def test_shutdown_is_refused_while_the_aof_lacks_changes(action: str) -> None:
     server = SimServer(SimDisk())
     server.disk.faults[action] = errno.EIO
     server("SET", "a", "1")
-    assert server("SHUTDOWN", "NOSAVE").startswith(b"ERR Errors trying to SHUTDOWN")
+    assert server("SHUTDOWN").startswith(b"ERR Errors trying to SHUTDOWN")
     assert server.engine.exit_status is None
     server.disk.faults.clear()
     server.client.send("SHUTDOWN", "NOSAVE")
@@ -186,11 +186,12 @@ def test_shutdown_is_refused_while_the_aof_lacks_changes(action: str) -> None:
     assert SimServer(server.disk)("GET", "a") == b"1"
 
 
-def test_forced_shutdown_with_unwritten_changes_exits_with_an_error() -> None:
+@pytest.mark.parametrize("word", ["FORCE", "NOSAVE"])
+def test_forced_shutdown_with_unwritten_changes_exits_with_an_error(word: str) -> None:
     server = SimServer(SimDisk())
     server.disk.faults["write"] = errno.EIO
     server("SET", "a", "1")
-    server.client.send("SHUTDOWN", "FORCE")
+    server.client.send("SHUTDOWN", word)
     assert server.engine.exit_status == 1
     assert "Error writing the last changes to the AOF. Exit anyway." in server.log
 

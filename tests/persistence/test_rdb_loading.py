@@ -38,8 +38,9 @@ def test_the_checksum_can_be_ignored(rdbchecksum: str, is_skipped: bool) -> None
 
 
 def test_the_file_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
+    loader = opened(file(KEY), Server()).node.loader
     monkeypatch.setattr(SimInput, "close", close := Mock())
-    opened(file(KEY), Server()).node.loader.load_slice()
+    loader.load_slice()
     close.assert_called_once()
 
 

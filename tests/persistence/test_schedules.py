@@ -16,7 +16,7 @@ SIGKILL = 9
 
 
 def saving_server(points: str) -> SimServer:
-    server = SimServer(SimDisk(), appendonly="no")
+    server = SimServer(SimDisk(), appendonly="no", journal="no")
     server("CONFIG", "SET", "save", points)
     return server
 

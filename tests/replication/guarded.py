@@ -5,16 +5,16 @@ from typing import Any
 from tests.support.group import Group, Member
 
 RECORD = "replication-6379.json"
-DISCARDED = "discarded-6379.rdb"
 RECOVERY_MS = 4500  # a reconnection, the wait for other offers, the request, and a reconnection
 LIKE_REDIS = {"startup_guard": "no"}  # Such a replica neither offers nor sends its data.
+SAVES = {"save": "3600 1"}
 LOSSES = ("empty", "old snapshot", "folder")
 
 
-def group_of(replicas: int, **settings: Any) -> tuple[Group, Member, list[Member]]:
+def group_of(replicas: int, of_primary=None, **settings: Any) -> tuple[Group, Member, list[Member]]:
     """Return a group, its primary, and its synchronized replicas, which have the ``settings``."""
     group = Group()
-    primary = group.add("primary")
+    primary = group.add("primary", **of_primary or {})
     address = primary.host, primary.port
     others = [group.add(f"r{n}", replicaof=address, **settings) for n in range(replicas)]
     group.wait_for_links()
@@ -32,6 +32,10 @@ def fill(primary: Member, loss: str = "empty") -> bytes:
 
 def crash(member: Member, loss: str = "empty") -> None:
     member.kill()
+    if loss == "power":  # The machine boots, and the journal has lost its writes.
+        member.boot_id += "+"
+        journal = member.disk.files()["dump.rdb.journal"]
+        member.disk.overwrite("dump.rdb.journal", journal.partition(b"*")[0])
     if loss == "folder":
         member.disk.restore({})
     member.log.clear()
@@ -59,12 +63,13 @@ def recover(group: Group, digest: bytes, limit_ms: int = RECOVERY_MS) -> None:
     assert {each.digest() for each in group.members if each.up} == {digest}
 
 
-def discarded(member: Member) -> bytes | None:
-    """Return the digest of the data that a server has set aside, or None if there is no file."""
-    if (data := member.disk.files().get(DISCARDED)) is None:
+def kept(member: Member) -> bytes | None:
+    """Return the digest of the data that a server has kept, or None if there is no copy."""
+    if not (copies := member.node.saver.kept.copies()):
         return None
+    ((name,),) = copies
     reader = Group().add("reader")
     reader.kill()
-    reader.disk.restore({"dump.rdb": data})
+    reader.disk.restore({"dump.rdb": member.disk.files()[f"kept/{name}"]})
     reader.boot()
     return reader.digest()

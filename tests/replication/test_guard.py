@@ -4,19 +4,20 @@ import random
 
 import pytest
 
-from pyredis.replication.guard.guard import DOUBT_MS, HOLD_MS, RETRIES_MS, YOUNG_MS
+from pyredis.replication.guard.machine import DOUBT_MS, NEW_MS, WAIT_MS
+from pyredis.replication.guard.recorder import RECENT_MS
 from pyredis.replication.role import Hooks
 from tests.replication.guarded import (
-    DISCARDED,
     LIKE_REDIS,
     LOSSES,
     RECORD,
     RECOVERY_MS,
+    SAVES,
     crash,
-    discarded,
     fill,
     group_of,
     is_loading,
+    kept,
     recover,
     stall_the_copy,
     state,
@@ -34,7 +35,7 @@ def test_the_primary_takes_its_data_back(loss: str, replicas: int) -> None:
     crash(primary, loss)
     recover(group, digest)
     assert primary.info("stats")["sync_full"] == "0"
-    assert not any(map(discarded, group.members))
+    assert not any(map(kept, group.members))
     assert primary("SET", "k", 2) == b"OK"
     recover(group, primary.digest())
 
@@ -78,7 +79,6 @@ def test_keys_come_back_that_a_replica_has_got_only_in_its_first_sync(
     digest = fill(primary, loss)
     group.add("replica", replicaof=(primary.host, primary.port), **settings)
     group.wait_for_links()
-    assert primary.position[1] == 0
     crash(primary, "empty" if settings else loss)
     recover(group, digest)
 
@@ -114,13 +114,45 @@ def test_a_primary_without_persistence_keeps_no_snapshot_of_the_copy() -> None:
     assert primary.disk.names() == [RECORD]
 
 
-def test_a_snapshot_that_is_loaded_in_place_of_a_lost_aof_may_be_old() -> None:
+@pytest.mark.parametrize("settings", [{}, LIKE_REDIS])
+def test_what_a_power_cut_takes_from_the_journal_comes_back(settings) -> None:
+    group, primary, _ = group_of(1, SAVES, **settings)
+    digest = fill(primary, "old snapshot")
+    crash(primary, "power")
+    recover(group, digest)
+    assert primary.info("persistence")["taken_back_from"] == "10.0.0.2:6379"
+    group.wait(300)
+    crash(primary)  # Its journal is whole again.
+    assert (state(primary), primary.digest()) == ("", digest)
+
+
+def test_a_journal_that_is_torn_in_its_first_write_is_behind_the_replica() -> None:
+    group, primary, _ = group_of(1, SAVES)
+    digest = fill(primary)
+    primary.kill()
+    journal = primary.disk.files()["dump.rdb.journal"]
+    primary.disk.overwrite("dump.rdb.journal", journal.partition(b"deleted")[0])
+    primary.boot()
+    recover(group, digest)
+
+
+def test_a_full_disk_neither_hides_the_loss_nor_prevents_the_copy() -> None:
+    group, primary, _ = group_of(1, SAVES)
+    primary("SAVE")
+    primary.disk.room_bytes = 0
+    digest = fill(primary)
+    crash(primary)
+    recover(group, digest)
+
+
+def test_an_aof_that_ends_inside_a_command_is_incomplete() -> None:
     group = Group()
     primary, _ = group.pair(appendonly="yes")
-    digest = fill(primary, "old snapshot")
+    fill(primary)
+    primary("SET", "last", 1)
+    digest, name = primary.digest(), "appendonlydir/appendonly.aof.1.incr.aof"
     primary.kill()
-    files = primary.disk.files()
-    primary.disk.restore({name: files[name] for name in ("dump.rdb", RECORD)})
+    primary.disk.overwrite(name, primary.disk.files()[name].partition(b"last")[0])
     primary.boot()
     recover(group, digest)
 
@@ -142,7 +174,6 @@ def test_an_aof_that_had_stopped_is_not_trusted(is_on_again: bool) -> None:
 def test_a_promoted_replica_does_not_trust_its_aof_from_before_the_full_sync() -> None:
     group, primary, (other,) = group_of(1)
     promoted = group.add("promoted", appendonly="yes", repl_diskless_load="swapdb")
-    promoted("SET", "old", 1)
     promoted.children.auto = False
     digest = fill(primary)
     promoted("REPLICAOF", primary.host, primary.port)
@@ -186,7 +217,9 @@ def test_a_second_restart_still_knows_of_the_loss(is_orderly: bool) -> None:
     digest = fill(primary, "old snapshot")
     group.refusing.add(primary.name)
     crash(primary)
-    primary.restart() if is_orderly else crash(primary)
+    if is_orderly:
+        primary.batch(primary.node.persist_before_exit)
+    crash(primary)
     group.refusing.clear()
     recover(group, digest)
     crash(primary)
@@ -231,7 +264,7 @@ def test_a_long_save_of_the_replica_yields_to_the_copy() -> None:
     fill(primary)
     group.wait_until(lambda: replica.children.at_work)
     crash(primary)
-    group.wait_until(lambda: not is_loading(primary("GET", "k")), 2000)
+    group.wait_until(lambda: not state(primary), 2000)
     assert primary("GET", "k") == b"1"
     assert not primary.logged("cannot copy")
 
@@ -246,13 +279,26 @@ def test_no_lost_state_is_served(loss: str) -> None:
     group.refusing.add(primary.name)
     crash(primary)
     script = "return redis.call('GET', 'k')"
-    for command in (["GET", "k"], ["SET", "k", 2], ["DBSIZE"], ["EVAL", script, 0]):
-        assert b"LOADING startup-guard waits up to 5 s" in primary(*command)
+    commands = (["GET", "k"], ["EXISTS", "k"], ["EVAL", script, 0], ["FUNCTION", "LIST"])
+    clients = [primary.connect() for _ in commands]
+    for client, command in zip(clients, commands, strict=True):
+        client.send(*command)
+        assert client.replies() == []
     assert primary("SYNC").startswith(b"NOMASTERLINK")
     assert (primary("PING"), primary("ROLE")[0], state(primary)) == (b"PONG", b"master", "waiting")
+    assert primary.info("persistence")["loading"] == "1"
     group.refusing.clear()
-    group.wait_until(lambda: not is_loading(primary("GET", "k")), 2000)
-    assert primary("GET", "k") == b"1"
+    group.wait_until(lambda: not state(primary), 2000)
+    assert [each.replies() for each in clients] == [[b"1"], [1], [b"1"], [[]]]
+
+
+def test_clients_get_loading_during_the_copy() -> None:
+    _, primary, (replica,) = group_of(1)
+    fill(primary)
+    stall_the_copy(primary, replica)
+    assert is_loading(primary("GET", "k"))
+    assert is_loading(primary("FCALL", "f", 0))
+    assert (primary("PING"), primary.info("persistence")["loading"]) == (b"PONG", "1")
 
 
 def test_a_new_replica_does_not_end_the_wait_for_a_known_one() -> None:
@@ -261,7 +307,7 @@ def test_a_new_replica_does_not_end_the_wait_for_a_known_one() -> None:
     known.kill()
     crash(primary)
     group.add("new").follow(primary)
-    assert is_loading(primary("SET", "k", 2))
+    assert state(primary) == "waiting"
 
 
 def test_a_replica_that_is_gone_costs_one_wait_and_no_further_check() -> None:
@@ -269,10 +315,11 @@ def test_a_replica_that_is_gone_costs_one_wait_and_no_further_check() -> None:
     gates = primary.client.session.gates
     replica.kill()
     crash(primary)
-    group.wait(HOLD_MS - 1)
-    assert is_loading(primary("SET", "k", 1))
+    group.wait(WAIT_MS - 1)
+    primary.client.send("SET", "k", 1)
+    assert primary.client.replies() == []
     group.wait(1)
-    assert primary("SET", "k", 1) == b"OK"
+    assert primary.client.replies() == [b"OK"]
     assert primary.client.session.gates == gates
     crash(primary)
     assert primary("SET", "k", 1) == b"OK"
@@ -281,12 +328,12 @@ def test_a_replica_that_is_gone_costs_one_wait_and_no_further_check() -> None:
 def test_a_replica_that_has_left_long_ago_costs_no_wait() -> None:
     group, primary, (replica,) = group_of(1)
     replica("REPLICAOF", "NO", "ONE")
-    group.wait(YOUNG_MS + 200)
+    group.wait(RECENT_MS + 200)
     crash(primary)
     assert primary("SET", "k", 1) == b"OK"
 
 
-@pytest.mark.parametrize(("absence_ms", "value"), [(YOUNG_MS - 2000, b"1"), (YOUNG_MS, b"2")])
+@pytest.mark.parametrize(("absence_ms", "value"), [(NEW_MS - 2000, b"1"), (NEW_MS, b"2")])
 def test_a_late_replica_outweighs_the_writes_of_the_first_minute(
     absence_ms: int, value: bytes
 ) -> None:
@@ -321,37 +368,50 @@ def test_a_late_replica_does_not_outweigh_a_write_that_another_one_has() -> None
     other.kill()
     crash(primary)
     crash(other, "folder")
-    group.wait_for_links(HOLD_MS + RECOVERY_MS)
+    group.wait_for_links(WAIT_MS + RECOVERY_MS)
     primary("SET", "k", 2)
     late.boot()
     recover(group, primary.digest())
     assert late("GET", "k") == b"2"
 
 
-# The data that has to yield is set aside
+# The data that has to yield is kept
 
 
-@pytest.mark.parametrize("loss", LOSSES)
 @pytest.mark.parametrize("is_in_time", [True, False])
-def test_the_side_that_yields_keeps_its_data_in_a_file(loss: str, is_in_time: bool) -> None:
-    group, primary, (replica,) = group_of(1)
+def test_after_a_lost_folder_the_side_that_yields_keeps_its_data(is_in_time: bool) -> None:
+    group, primary, (replica,) = group_of(1, SAVES, **SAVES)
+    before = fill(primary)
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    primary("SET", "k", 2)
+    after = primary.digest()
+    group.wait(0 if is_in_time else NEW_MS)
+    group.refusing.clear()
+    group.wait_for_links(RECOVERY_MS)
+    found = kept(primary), kept(replica), replica.digest()
+    assert found == ((after, None, before) if is_in_time else (None, before, after))
+    assert (primary if is_in_time else replica).logged("is kept as kept/1-")
+
+
+@pytest.mark.parametrize("write", ["SET k 2", "DEL k"])
+@pytest.mark.parametrize("loss", ["empty", "old snapshot"])
+def test_no_write_command_is_undone_even_if_it_changes_nothing(loss: str, write: str) -> None:
+    group, primary, (replica,) = group_of(1, **SAVES)
     before = fill(primary, loss)
     group.refusing.add(primary.name)
     crash(primary, loss)
-    group.wait(HOLD_MS)
-    primary("SET", "k", 2)
-    after = primary.digest()
-    group.wait(0 if is_in_time else YOUNG_MS)
+    group.wait(WAIT_MS)
+    primary(*write.split())
     group.refusing.clear()
-    group.wait_for_links(RECOVERY_MS)
-    found = discarded(primary), discarded(replica), replica.digest()
-    assert found == ((after, None, before) if is_in_time else (None, before, after))
-    assert (primary if is_in_time else replica).logged(DISCARDED)
+    recover(group, primary.digest())
+    assert kept(replica) == before
 
 
 @pytest.mark.parametrize("loss", LOSSES)
-def test_a_late_replica_sets_aside_only_what_the_copied_one_has_lacked(loss: str) -> None:
-    group, primary, (behind, copied, ahead) = group_of(3, save="60 1")
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_late_replica_with_more_wins_until_the_first_write(loss: str, is_written: bool) -> None:
+    group, primary, (behind, copied, ahead) = group_of(3, **SAVES)
     fill(primary, loss)
     for replica in (behind, copied):
         group.wire(replica, primary).held = True
@@ -361,30 +421,33 @@ def test_a_late_replica_sets_aside_only_what_the_copied_one_has_lacked(loss: str
         replica.batch(replica.node.persist_before_exit)
         replica.kill()
     crash(primary, loss)
-    group.wait_for_links(HOLD_MS + RECOVERY_MS)
+    group.wait_for_links(WAIT_MS + RECOVERY_MS)
+    if is_written:
+        primary("SET", "new", 1)
     behind.boot()
     ahead.boot()
-    group.wait_for_links(RECOVERY_MS)
-    assert (discarded(behind), discarded(ahead)) == (None, digest)
+    recover(group, primary.digest() if is_written else digest)
+    assert (kept(behind), kept(ahead)) == (None, digest if is_written else None)
 
 
 @pytest.mark.parametrize("has_history", [False, True])
 def test_a_snapshot_in_a_new_folder_counts_as_a_backup_and_the_replica_keeps_the_rest(
     has_history: bool,
 ) -> None:
-    group, primary, replicas = group_of(int(has_history))
+    group, primary, replicas = group_of(int(has_history), **SAVES)
     digest, restored = fill(primary, "old snapshot"), primary.disk.files()["dump.rdb"]
-    replica = replicas[0] if replicas else group.add("late", replicaof=(primary.host, primary.port))
+    address = primary.host, primary.port
+    replica = replicas[0] if replicas else group.add("late", replicaof=address, **SAVES)
     group.wait_for_links()
     primary.kill()
     primary.disk.restore({"dump.rdb": restored})
     primary.boot()
     group.wait_for_links(RECOVERY_MS)
-    assert (replica("GET", "deleted"), discarded(replica)) == (b"1", digest)
+    assert (replica("GET", "deleted"), kept(replica)) == (b"1", digest)
 
 
-def test_a_replica_that_misses_two_restarts_sets_its_data_aside() -> None:
-    group, primary, (replica,) = group_of(1)
+def test_a_replica_that_misses_two_restarts_keeps_its_data() -> None:
+    group, primary, (replica,) = group_of(1, **SAVES)
     digest = fill(primary)
     group.refusing.add(primary.name)
     crash(primary, "folder")
@@ -392,12 +455,12 @@ def test_a_replica_that_misses_two_restarts_sets_its_data_aside() -> None:
     primary.restart()
     group.refusing.clear()
     group.wait_for_links(RECOVERY_MS)
-    assert discarded(replica) == digest
+    assert kept(replica) == digest
 
 
 @pytest.mark.parametrize("hook", ["why_refuse_full_sync", "why_postpone_full_sync"])
-def test_nothing_is_set_aside_while_a_cluster_prevents_the_full_sync(hook: str) -> None:
-    group, primary, (replica,) = group_of(1)
+def test_nothing_is_kept_while_a_cluster_prevents_the_full_sync(hook: str) -> None:
+    group, primary, (replica,) = group_of(1, **SAVES)
     digest = fill(primary)
     group.refusing.add(primary.name)
     crash(primary, "folder")
@@ -406,26 +469,26 @@ def test_nothing_is_set_aside_while_a_cluster_prevents_the_full_sync(hook: str) 
         member.replication.hooks = newcomer._replace(**{hook: lambda: "NOMASTERLINK not now"})
     group.refusing.clear()
     group.wait(3000)
-    assert discarded(replica) is None
+    assert kept(replica) is None
     primary.replication.hooks = replica.replication.hooks = newcomer
     group.wait_for_links(RECOVERY_MS)
-    assert discarded(replica) == digest
+    assert kept(replica) == digest
 
 
-def test_the_end_of_a_chain_sets_aside_what_all_servers_above_it_have_lost() -> None:
+def test_the_end_of_a_chain_keeps_what_all_servers_above_it_have_lost() -> None:
     group, primary, (middle,) = group_of(1)
-    last = group.add("last", replicaof=(middle.host, middle.port))
+    last = group.add("last", replicaof=(middle.host, middle.port), **SAVES)
     group.wait_for_links()
     digest = fill(primary)
     middle.kill()
     crash(primary, "folder")
     crash(middle, "folder")
     group.wait_for_links(RECOVERY_MS)
-    assert discarded(last) == digest
+    assert kept(last) == digest
 
 
 @pytest.mark.parametrize("event", ["new address", "old backlog", "restart of the primary"])
-def test_an_ordinary_full_sync_sets_nothing_aside(event: str) -> None:
+def test_an_ordinary_full_sync_keeps_nothing(event: str) -> None:
     group = Group()
     primary = group.add("primary", appendonly="yes", repl_backlog_ttl=1)
     replica = group.add("replica", appendonly="yes", replicaof=(primary.host, primary.port))
@@ -441,25 +504,23 @@ def test_an_ordinary_full_sync_sets_nothing_aside(event: str) -> None:
         crash(primary)
     replica.boot()
     recover(group, digest)
-    assert discarded(replica) is None
+    assert kept(replica) is None
 
 
-@pytest.mark.parametrize("obstacle", ["full disk", "rdb-del-sync-files"])
-def test_a_replica_that_can_set_nothing_aside_still_synchronizes(obstacle: str) -> None:
-    group, primary, (replica,) = group_of(1, repl_diskless_load="swapdb")
+@pytest.mark.parametrize("obstacle", ["full disk", "no persistence"])
+def test_a_replica_that_can_keep_nothing_still_synchronizes(obstacle: str) -> None:
+    settings = SAVES if obstacle == "full disk" else {}
+    group, primary, (replica,) = group_of(1, repl_diskless_load="swapdb", **settings)
     fill(primary)
-    if obstacle == "full disk":
-        replica.disk.room_bytes = 0
-    else:
-        replica("CONFIG", "SET", obstacle, "yes")
+    replica.disk.room_bytes = 0
     group.refusing.add(primary.name)
     crash(primary, "folder")
     primary("SET", "k", 2)
-    group.wait(YOUNG_MS)
+    group.wait(NEW_MS)
     group.refusing.clear()
     recover(group, primary.digest())
-    assert discarded(replica) is None
-    assert replica.logged("cannot be kept")
+    assert kept(replica) is None
+    assert replica.logged("cannot be kept") == (obstacle == "full disk")
 
 
 # Copies that fail
@@ -472,7 +533,7 @@ def test_an_interrupted_copy_is_repeated() -> None:
     group.cut(replica, primary)
     del replica.children.read_stream, replica.children.watch_stream
     assert is_loading(primary("GET", "k"))
-    recover(group, digest)
+    recover(group, digest, WAIT_MS + RECOVERY_MS)
 
 
 def test_a_replica_that_dies_during_the_copy_is_copied_when_it_returns() -> None:
@@ -481,7 +542,7 @@ def test_a_replica_that_dies_during_the_copy_is_copied_when_it_returns() -> None
     replica("SAVE")
     stall_the_copy(primary, replica)
     replica.kill()
-    group.wait(RETRIES_MS + 1000)
+    group.wait(2 * WAIT_MS)
     replica.boot()
     recover(group, digest)
 
@@ -493,23 +554,19 @@ def test_a_silent_sender_is_given_up() -> None:
     stall_the_copy(primary, replica)
     group.wire(replica, primary).held = True
     replica.up = False  # Its host has failed.
-    group.wait_until(lambda: not state(primary), 2000 + HOLD_MS)
+    group.wait_until(lambda: not state(primary), 2200 + WAIT_MS)
 
 
-@pytest.mark.parametrize("cause", ["no route", "full disk"])
-def test_a_copy_that_keeps_failing_protects_the_replica_for_a_limited_time(cause: str) -> None:
-    group, primary, (replica,) = group_of(1, **(LIKE_REDIS if cause == "no route" else {}))
+def test_a_replica_that_cannot_be_copied_is_never_erased() -> None:
+    group, primary, (replica,) = group_of(1, **LIKE_REDIS)
     digest = fill(primary)
     group.refusing.add(replica.name)
-    primary.settings["save"] = "60 1"
-    primary.disk.room_bytes = 0 if cause == "full disk" else None
     crash(primary)
-    group.wait(RETRIES_MS - 500)
+    group.wait(2 * NEW_MS)
     assert (state(primary), replica("GET", "k")) == ("holding", b"1")
     assert is_loading(primary("GET", "k"))
-    group.wait_for_links(RECOVERY_MS)
-    assert primary.logged("startup-guard gives up")
-    assert discarded(replica) == (digest if cause == "full disk" else None)
+    group.refusing.clear()
+    recover(group, digest, WAIT_MS + RECOVERY_MS)
 
 
 @pytest.mark.parametrize("command", ["CONFIG SET startup-guard no", "REPLICAOF 10.9.9.9 6379"])
@@ -568,15 +625,50 @@ def test_a_backup_that_is_put_in_place_before_shutdown_nosave_is_restored_too() 
     recover(group, digest)
 
 
-@pytest.mark.parametrize("save", ["", "60 1"])
-def test_an_orderly_exit_without_a_snapshot_loses_nothing(save: str) -> None:
+def test_an_orderly_exit_of_a_cache_loses_nothing() -> None:
     group, primary, _ = group_of(1)
-    primary.restart(save=save)
-    group.wait_for_links()
     digest = fill(primary, "old snapshot")
     primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
     crash(primary)
     recover(group, digest)
+
+
+@pytest.mark.parametrize(
+    "act",
+    [
+        "nosave",
+        "delete the journal",
+        "delete the journal after a boot",
+        "older snapshot after a boot",
+    ],
+)
+def test_a_return_to_a_snapshot_stands_and_the_replica_keeps_the_rest(act: str) -> None:
+    group, primary, (replica,) = group_of(1, SAVES, **SAVES)
+    primary.client.pipeline("SET k saved", "SAVE")
+    backup, saved = primary.disk.files()["dump.rdb"], primary.digest()
+    later = fill(primary, "old snapshot" if "older" in act else "empty")
+    if act == "nosave":
+        primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
+    primary.kill()
+    if "delete" in act:
+        primary.disk.remove("dump.rdb.journal")
+    primary.disk.overwrite("dump.rdb", backup)
+    primary.boot_id += "+" if "boot" in act else ""
+    primary.boot()
+    assert not state(primary)
+    recover(group, saved)
+    assert kept(replica) == later
+
+
+def test_a_flush_ends_the_refilling_of_a_new_folder() -> None:
+    group, primary, _ = group_of(1)
+    fill(primary)
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    primary.client.pipeline("FLUSHALL", "SET fixture 1")
+    group.refusing.clear()
+    recover(group, primary.digest())
+    assert primary("KEYS", "*") == [b"fixture"]
 
 
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
@@ -591,20 +683,21 @@ def test_complete_files_cause_no_wait_and_outweigh_a_replica(
     primary(*last_write.split())
     digest = primary.digest()
     crash(primary) if appendonly == "yes" else primary.restart()
-    assert not is_loading(primary("GET", "k"))
+    assert not state(primary)
     recover(group, digest)
-    assert discarded(replica) is None
+    assert kept(replica) is None
 
 
-def test_an_old_snapshot_does_not_make_up_for_a_lost_aof() -> None:
+def test_a_snapshot_is_restored_by_moving_the_aof_away_even_after_a_crash() -> None:
     group = Group()
-    primary, _ = group.pair(appendonly="yes")
+    primary, replica = group.pair(appendonly="yes")
     digest = fill(primary, "old snapshot")
     primary.kill()
     for name in primary.disk.names("appendonlydir"):
         primary.disk.remove(f"appendonlydir/{name}")
     crash(primary)
-    recover(group, digest)
+    group.wait_for_links(RECOVERY_MS)
+    assert (replica("KEYS", "*"), kept(replica)) == ([b"deleted"], digest)
 
 
 def test_a_replica_behind_the_snapshot_is_not_copied() -> None:

@@ -129,11 +129,9 @@ def test_why_and_doctor_name_the_wait(capsys: pytest.CaptureFixture[str]) -> Non
         primary, replica = group.servers
         replica.kill()
         for tool in ("why", "doctor"):
-            (primary.folder / f"replication-{primary.port}.json").write_text(
-                '{"replicas": "r:1", "replid": "a"}'
-            )
+            (primary.folder / f"replication-{primary.port}.json").write_text('{"replicas": "r:1"}')
             restart(primary, "empty")
             main([tool, f"{HOST}:{primary.port}"])
-            assert "startup-guard waits up to 5 s" in " ".join("".join(capsys.readouterr()).split())
+            assert "startup-guard waits up to 4 s" in " ".join("".join(capsys.readouterr()).split())
         wait_until(lambda: "startup_guard" not in primary.info())
         assert primary.call("SET", "k", 1) == "OK"

@@ -1,6 +1,7 @@
 """The record of the startup guard, and the warnings without the guard."""
 
 import errno
+import json
 import random
 
 import pytest
@@ -45,7 +46,8 @@ def test_a_failover_waits_for_no_sync_of_the_record() -> None:
     group.wait_for_links()
     for member in (promoted, other):
         assert not member.logged("cannot write")
-        assert promoted.position[0].encode() in member.disk.files()[RECORD]
+        assert member.replication.guard.recorder.is_member
+    assert promoted.position[0][:8].encode() in promoted.disk.files()[RECORD]
 
 
 @pytest.mark.parametrize("tail", [b"", b'\n{"primary": "", "repl'])
@@ -65,7 +67,7 @@ def test_the_record_of_a_promotion_survives_a_power_cut(tail: bytes) -> None:
 
 def test_the_record_does_not_grow_for_ever() -> None:
     group, primary, _ = group_of(1)
-    for _ in range(100):
+    for _ in range(200):
         primary("DEBUG", "CHANGE-REPL-ID")
         group.wait(100)
     assert len(primary.disk.files()[RECORD]) < 17_000
@@ -81,13 +83,24 @@ def test_a_record_that_cannot_be_written_is_reported_once() -> None:
     assert sum(f"cannot write {RECORD}" in line for line in primary.log) == 1
 
 
-def test_without_the_guard_the_data_is_lost_with_two_warnings() -> None:
+def test_without_the_guard_the_data_is_lost_with_a_warning() -> None:
     group = Group()
     primary, replica = group.pair(**LIKE_REDIS)
     assert sum("persistence is off" in line for line in primary.log) == 1
-    assert not primary.logged("will lose its data")
     fill(primary)
     crash(primary)
     group.wait_for_links(1500)
-    assert primary.logged("The replica will lose its data")
     assert replica("DBSIZE") == 0
+
+
+@pytest.mark.parametrize(("exit_offset", "comes_back"), [(-1, True), (0, False)])
+def test_the_record_of_a_release_without_a_journal_is_read(exit_offset, comes_back) -> None:
+    group, primary, (replica,) = group_of(1, **LIKE_REDIS)
+    fill(primary, "old snapshot")
+    old = {"primary": "", "primary_replid": "", "sync_stamp": 0, "replicas": "10.0.0.2:6379"}
+    old |= {"replid": primary.position[0], "replid2": "0" * 40, "fork_offset": -2}
+    old |= {"saved_stamp": 1, "exit_offset": exit_offset, "exit_stamp": 0, "aof_end": ""}
+    primary.disk.overwrite(RECORD, json.dumps(old).encode())
+    crash(primary)
+    group.wait_for_links()
+    assert replica("EXISTS", "k") == comes_back

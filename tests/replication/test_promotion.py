@@ -245,7 +245,7 @@ def test_rdb_without_a_replication_id_starts_a_new_history() -> None:
     fill(primary)
     primary.restart()
     info = primary.info()
-    assert (info["master_repl_offset"], info["repl_backlog_active"]) == ("0", "0")
+    assert (info["master_replid2"], info["repl_backlog_active"]) == ("0" * 40, "0")
 
 
 def test_replica_restarted_as_a_primary_keeps_its_history() -> None:

@@ -25,8 +25,8 @@ from pyredis.replication.outcomes import (
     Failed,
     FailoverRefused,
     FullSync,
+    OtherAnswer,
     Outcome,
-    PieceWanted,
     SnapshotData,
     SnapshotEnd,
     SnapshotStart,
@@ -282,11 +282,11 @@ def test_psync_is_retried_if_the_primary_cannot_sync_yet(reply: bytes) -> None:
 
 def test_a_primary_may_ask_for_our_snapshot_instead() -> None:
     harness = Harness().to_psync()
-    assert harness.deliver(b"+GIVEBACK\r\n") == [PieceWanted()]
-    harness.record(harness.machine.give_back(b"piece"))
+    assert harness.deliver(b"+GIVEBACK\r\n") == [OtherAnswer(b"+GIVEBACK")]
+    harness.record(harness.machine.respond(b"REPLCONF", b"snapshot", b"piece"))
     assert harness.take_effects() == [("REPLCONF", "snapshot", "piece")]
     harness.lose()
-    assert harness.machine.give_back(b"late") == []
+    assert harness.machine.respond(b"late") == []
 
 
 @pytest.mark.parametrize(

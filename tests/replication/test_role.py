@@ -478,19 +478,6 @@ def test_a_replica_keeps_the_selected_database_when_its_primary_changes() -> Non
     assert replica.digest() == primary.digest()
 
 
-def test_the_aof_position_of_a_promoted_replica_names_both_histories() -> None:
-    group = Group()
-    primary, replica = group.pair(appendonly="yes", aof_position_enabled="yes")
-    group.wait(200)
-    primary("SET", "a", 1)
-    old_id, offset = primary.position
-    assert replica.node.aof.feed.positions.last == (offset, old_id[:8], "0" * 8)
-    replica("REPLICAOF", "NO", "ONE")
-    replica("SET", "a", 2)
-    new_id, offset = replica.position
-    assert replica.node.aof.feed.positions.last == (offset, new_id[:8], old_id[:8])
-
-
 def test_a_transaction_in_many_pieces_is_scanned_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

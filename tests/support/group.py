@@ -123,6 +123,7 @@ class Member:
         self.clock = ManualClock(group.time_ms)
         self.disk = SimDisk()
         self.boots = 0
+        self.boot_id = "first"  # of the machine
         self.log: list[str] = []
         self.up = False
         self.engine: Engine
@@ -155,6 +156,7 @@ class Member:
         )
         self.node = build_node(self.kind(config), config, ports)
         self.engine = self.node.engine
+        self.engine.host.boot_id = self.boot_id
         self.up = True
         self.batch(lambda: load_and_start(self.node))
         self.client = self.connect()

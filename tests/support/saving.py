@@ -15,10 +15,10 @@ def put(disk: SimDisk, name: str, data: bytes) -> None:
 
 
 class Server(SimServer):
-    """A server without an AOF, by default with save points."""
+    """A server without an AOF, by default with save points. The journal has its own tests."""
 
     def __init__(self, save: str = "3600 1", **settings: Any) -> None:
-        super().__init__(SimDisk(), appendonly="no", **settings)
+        super().__init__(SimDisk(), appendonly="no", journal="no", **settings)
         self.engine.config.set([("save", save)])
 
     def info(self, name: str) -> str:

@@ -1,5 +1,6 @@
 """Helpers for AOF tests on a simulated disk: inspecting files, rewriting and restarting."""
 
+import re
 from collections.abc import Callable
 from typing import Any
 
@@ -14,8 +15,15 @@ STARTED = b"Background append only file rewriting started"
 SCHEDULED = b"Background append only file rewriting scheduled"
 SET_A = encode_command((b"SELECT", b"0")) + encode_command((b"SET", b"a", b"1"))
 
+LIKE_REDIS = {"journal": "no", "protect_files": "no", "startup_guard": "no"}
+
 Switch = Callable[[SimServer], None]
 """Something that makes a server continue its AOF in another file."""
+
+
+def commands_in(data: bytes) -> bytes:
+    """Return the bytes of an AOF without the notes of its position."""
+    return re.sub(rb"#(POS|AT):[\w:@]+\r\n", b"", data)
 
 
 def names(disk: SimDisk) -> list[str]:

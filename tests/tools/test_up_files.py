@@ -13,7 +13,6 @@ from pyredis.tools.console import ToolError
 from pyredis.tools.up import group as watched
 from pyredis.tools.up import kept, options
 from pyredis.tools.up.layout import Layout
-from pyredis.tools.up.snapshots import SnapshotMarker
 from tests.tools.up import HOSTS, LIMIT_S, Start, homes
 
 AOF = "appendonlydir/appendonly.aof.manifest appendonlydir/appendonly.aof.1.incr.aof"
@@ -94,8 +93,6 @@ def test_conflicts_are_refused_before_a_start(line: str, arguments: str, message
 @pytest.mark.parametrize(
     ("files", "arguments", "advice"),
     [
-        (AOF, "--appendonly no", "--appendonly yes"),
-        ("appendonly.aof", "--appendonly no", "--appendonly yes"),
         (AOF, "--appenddirname b", "--appenddirname appendonlydir --appendfilename appendonly.aof"),
         ("a/b.manifest a/b.2.incr.aof dump.rdb", "", "--appenddirname a --appendfilename b"),
         ("other.rdb", "", "--dbfilename other.rdb"),
@@ -110,95 +107,29 @@ def test_a_server_that_would_miss_its_data_is_refused(
     prepared(f"--keep . {arguments} {advice}")
 
 
-def test_a_snapshot_beside_an_aof_is_set_aside(capsys: pytest.CaptureFixture[str]) -> None:
-    create(f"{AOF} dump.rdb dump-1.rdb")
-    os.utime("dump.rdb", (0, 0))
-    prepared("--keep .")
-    assert "it is now dump-2.rdb" in capsys.readouterr().err
-    files = {path.name: path.read_text() for path in Path().glob("*.*[bf]")}
-    assert files == {"dump-1.rdb": "dump-1.rdb", "dump-2.rdb": "dump.rdb"}
-
-
-def test_a_snapshot_that_began_the_aof_stays_until_it_changes() -> None:
+@pytest.mark.parametrize("is_pyredis", [True, False])
+def test_only_redis_gets_its_snapshot_as_an_aof(is_pyredis: bool) -> None:
     create("dump.rdb")
-    prepared("--keep .")
-    prepared("--keep .")
-    assert Path("dump.rdb").read_text() == Path("appendonly.aof").read_text()
-    Path("dump.rdb").write_text("other data")
-    prepared("--keep .")
-    assert Path("dump-1.rdb").read_text() == "other data"
+    group, _ = options.parse("up", "", ["--keep", "."], "")
+    kept.resume(Path(), group, group.layout()._replace(is_pyredis=is_pyredis))
+    assert Path("appendonly.aof").exists() != is_pyredis
 
 
 @pytest.mark.slow
-def test_only_a_snapshot_with_other_data_is_set_aside(start: Start, tmp_path: Path) -> None:
+def test_only_a_snapshot_with_other_data_is_kept(start: Start, tmp_path: Path) -> None:
     folder = tmp_path / "a"
     options = f"--keep={folder}", "--save", "3600 1"
     assert start(*options).end() == 0
-    assert (folder / "dump.rdb").exists()
     server = start(*options)
-    assert not (folder / "dump-1.rdb").exists()
     server.ask("CONFIG", "SET", "appendonly", "no")
     server.ask("SET", "saved", "1")
     assert server.end() == 0
-    server = start(f"--keep={folder}")
+    server = start(*options)
     assert server.ask("GET", "saved") == b"1"
-    assert (folder / "appendonlydir-old").exists()
+    assert not (folder / "kept").exists()
     create("a/dump.rdb")  # while the server runs
     assert server.end() == 0
-    prepared("--keep a")
-    assert (folder / "dump-1.rdb").read_text() == "dump.rdb"
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("arguments", "folder"),
-    [("--save 1 1", "a"), ("sentinel --replicas=1 --sentinels=1", "a/node-2")],
-)
-def test_a_crash_sets_no_automatic_snapshot_aside(
-    start: Start, tmp_path: Path, capsys: pytest.CaptureFixture[str], arguments: str, folder: str
-) -> None:
-    group = start(*arguments.split(), f"--keep={tmp_path / 'a'}")
-    group.ask("SET", "key", "1")
-    local.wait_until(lambda: kept._is_redundant(Path(folder, "dump.rdb")), LIMIT_S)
-    group.end(signal.SIGKILL)
-    local.wait_until(lambda: not homes(tmp_path), LIMIT_S)
-    prepared(f"{arguments} --keep a --port {group.port}")
-    assert not capsys.readouterr().err
-    assert [each.name for each in Path(folder).glob("*.rdb")] == ["dump.rdb"]
-
-
-@pytest.mark.slow
-def test_a_file_that_is_put_into_a_running_group_is_kept(start: Start, tmp_path: Path) -> None:
-    arguments = "sentinel --replicas=1 --sentinels=1"
-    group = start(*arguments.split(), f"--keep={tmp_path / 'a'}")
-    create("a/node-1/dump.rdb")
-    assert group.end() == 0
-    prepared(f"{arguments} --keep a --port {group.port}")
-    assert list(Path("a").glob("*/dump-*")) == [Path("a/node-1/dump-1.rdb")]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("case", ["automatic", "requested", "no AOF", "incomplete AOF", "replaced"])
-def test_which_saved_snapshot_is_redundant(case: str) -> None:
-    directives = ("save 3600 1", "appendonly yes")
-    node = local.NodeSpec(local.PYREDIS, local.free_port(), directives=directives)
-    with local.Member(node) as server:
-        marker = SnapshotMarker(server)
-        snapshot = server.folder / "dump.rdb"
-        server.call("SET", "key", "1")
-        if case == "requested":
-            server.call("CONFIG", "SET", "save", "")
-        if case in ("no AOF", "incomplete AOF"):
-            server.call("CONFIG", "SET", "appendonly", "no")
-        server.call("SAVE")
-        if case == "incomplete AOF":
-            server.call("CONFIG", "SET", "rdb-key-save-delay", LIMIT_S * 1_000_000)
-            server.call("CONFIG", "SET", "appendonly", "yes")
-        if case == "replaced":
-            later_s = server.log_path.stat().st_mtime + 1
-            os.utime(snapshot, (later_s, later_s))
-        marker.poll(LIMIT_S)
-        assert kept._is_redundant(snapshot) == (case == "automatic")
+    assert [each.read_text() for each in (folder / "kept").iterdir()] == ["dump.rdb"]
 
 
 def test_a_wrong_directory_is_noticed(capsys: pytest.CaptureFixture[str]) -> None:

@@ -168,24 +168,12 @@ class Disk(Protocol):
         """Return the sorted names of the directory's entries; empty if it does not exist."""
         ...
 
-    def stamp(self, name: str) -> int:
-        """Return a number that changes when a file is replaced. Raises FileNotFoundError."""
-        ...
-
     def exists(self, name: str) -> bool:
         """Return whether a file or directory of that name exists."""
         ...
 
     def size(self, name: str) -> int:
         """Return a file's size in bytes. Raises FileNotFoundError if it does not exist."""
-        ...
-
-    def modified_s(self, name: str) -> float:
-        """Return the Unix time at which a file was last written, or 0 if no times are kept."""
-        ...
-
-    def placed_s(self, name: str) -> float:
-        """Like ``modified_s``, but moving the file counts too, as does a copy with its old time."""
         ...
 
     def copy_access(self, model: str, name: str) -> None:
@@ -206,6 +194,10 @@ class Disk(Protocol):
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file atomically, replacing any file named ``new``, whose access it gets."""
+        ...
+
+    def link(self, name: str, path: str) -> None:
+        """Give a file the further name ``path``, which begins with the ``folder`` of a disk."""
         ...
 
     def remove(self, name: str) -> None:

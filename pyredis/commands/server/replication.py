@@ -16,7 +16,7 @@ from pyredis.protocol.quoting import split_args
 from pyredis.protocol.resp import NO_REPLY, OK, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.replication.attached_replica import AttachedReplica
-from pyredis.replication.guard.give_back import OFFERS
+from pyredis.replication.guard.offers import GUARD_WORDS
 
 command = CommandGroup("server")
 
@@ -185,7 +185,7 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
                 node.on_getack()
             return NO_REPLY
         if word == b"snapshot":
-            return node.take_back.on_piece(session, value)
+            return node.guard.take_back.on_piece(session, value)
         _describe_replica(replica, option, value)
     return OK
 
@@ -199,7 +199,9 @@ def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> 
             replica.announced_host = _announced_host(value)
         case b"capa":
             replica.capabilities |= {_text(value).lower()} & _CAPABILITIES
-            replica.offers |= {_text(value).lower()} & OFFERS
+            name, _, text = _text(value).lower().partition("=")
+            if name in GUARD_WORDS:
+                replica.offers[name] = text
         case b"rdb-only":
             replica.rdb_only = integer_in(value, 0, 1) == 1
         case b"rdb-filter-only":

@@ -143,6 +143,7 @@ class SimNode:
         self._install()
         self.sync_us = 100
         self.exit_max_us = 1000  # how long an event loop can run on when its engine has ended
+        self.power_cuts = 0
         self.lost_power = False  # since the program has last loaded its data
         self.rng = world.stream(f"node {name}")
 
@@ -256,6 +257,7 @@ class SimNode:
             endpoint.vanish()
         self.host.powered = False
         self.lost_power = True
+        self.power_cuts += 1
         self.disk.power_cut(self._disk_rng)
         self.files.power_cut(self._files_rng)
 

@@ -5,6 +5,9 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from pyredis.persistence.aof import commands as aof_commands
+from pyredis.persistence.aof.position import annotation
+from pyredis.persistence.labels import POSITION
+from pyredis.persistence.position import UNWRITTEN, Position
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES
 
 if TYPE_CHECKING:
@@ -24,8 +27,9 @@ def write_base(
     unsynced_bytes = 0
     try:
         with contextlib.closing(folder.create(name)) as file:
-            for chunk in _chunks(saver, report, copy):
-                file.write(chunk)
+            chunks = _chunks(saver, report, copy)
+            for chunk in chunks:
+                saver.space.write(file, chunk, chunks)
                 unsynced_bytes += len(chunk)
                 if saver.engine.config.aof_rewrite_incremental_fsync and (
                     unsynced_bytes >= SYNC_INTERVAL_BYTES
@@ -50,8 +54,10 @@ def _chunks(saver: Saver, report: Report, copy: Snapshot | None) -> Iterator[byt
         nonlocal keys
         keys += count
 
-    keyspace, texts, indexes, _ = copy or saver.snapshot()
+    keyspace, texts, indexes, aux = copy or saver.snapshot()
     time_s = keyspace.now_ms // 1000 if config.aof_timestamp_enabled else 0
     for chunk in aof_commands.write(keyspace.dbs, texts, time_s, on_keys, indexes):
         yield chunk
         report(keys)
+    if isinstance(position := aux.get(POSITION), Position) and position != UNWRITTEN:
+        yield annotation(position)

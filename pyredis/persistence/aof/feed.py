@@ -22,6 +22,7 @@ background fsync, Redis postpones the write but not the replies, so a crash of i
 
 import contextlib
 import errno
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.keyspace.unit import FeedKind
@@ -59,10 +60,11 @@ class AofFeed:
         self.progress = Progress()
         self.stats = WriteStats(engine, child)
 
-        self._buffer: list[bytes] = []
+        self.buffer: list[bytes] = []
+        self.write: Callable[[Output, bytes], None] = lambda file, data: file.write(data)
         self._db = _NO_DB  # the database of the last SELECT
         self._timestamps = TimestampNotes(engine.config)  # optional comment lines with the time
-        self.positions = PositionNotes()  # optional comment lines with the replication offset
+        self.positions = PositionNotes()  # comment lines that say which writes the file has
 
         self._policy = engine.config.appendfsync
         self._syncing: tuple[int, int] | None = None  # (size, offset) of the background fsync
@@ -77,16 +79,23 @@ class AofFeed:
         ``head`` (the MULTI of a transaction) is placed before the SELECT.
         """
         if self._timestamps.is_enabled and self.engine.ks.now_ms >= self._timestamps.due_ms:
-            self._buffer.append(self._timestamps.next_annotation(self.engine.ks.now_ms))
+            self.buffer.append(self._timestamps.next_annotation(self.engine.ks.now_ms))
         if head:
-            self._buffer.append(head)
+            self.buffer.append(head)
         if db_index != self._db:
             self._db = db_index
-            self._buffer.append(encode_command((b"SELECT", b"%d" % db_index)))
-        self._buffer.append(wire)
-        self.positions.is_due = True
+            self.buffer.append(encode_command((b"SELECT", b"%d" % db_index)))
+        self.buffer.append(wire)
+        self.positions.is_behind = True
 
     # Writing
+
+    def note_position(self) -> None:
+        """Write the buffer and the exact position, because the data is being copied."""
+        if self.file is not None:
+            is_fresh = bool(self.buffer) and not self._errors.write_error
+            self.positions.append(self.buffer, is_fresh=is_fresh, is_copied=True)
+            self.flush()
 
     def flush(self, *, force: bool = False) -> None:
         """Write the buffer and fsync according to appendfsync. Called before replies are sent.
@@ -99,9 +108,8 @@ class AofFeed:
         monotonic_ms = self.engine.monotonic_ms
         if self._syncing is not None:
             self._poll_sync(file)
-        if self.engine.config.aof_position_enabled:
-            self.positions.append_if_due(self._buffer)
-        if self._buffer:
+        if self.buffer:
+            self.positions.append(self.buffer, is_fresh=not self._errors.write_error)
             awaits_retry = self._errors.write_error and monotonic_ms < self._errors.retry_ms
             if force or not awaits_retry:
                 is_written = self._write(file)
@@ -110,7 +118,7 @@ class AofFeed:
 
         # What has been written may now be fsynced.
         progress = self.progress
-        if not self._buffer:
+        if not self.buffer:
             progress.written_offset = progress.offset_source()
         if progress.synced_size != progress.written_size:
             self._sync_if_due(file)
@@ -121,7 +129,7 @@ class AofFeed:
     def _write(self, file: Output) -> bool:
         """Write the whole buffer to the file. Return False if the write failed."""
         engine = self.engine
-        buffer = self._buffer
+        buffer = self.buffer
         if len(buffer) > 1:
             try:
                 buffer[:] = [b"".join(buffer)]
@@ -132,7 +140,7 @@ class AofFeed:
         start_ns = engine.clock_ns()
         while buffer:
             try:
-                file.write(buffer[0])
+                self.write(file, buffer[0])
             except OSError as error:
                 self._write_failed(file, buffer[0], error)
                 return False
@@ -158,7 +166,7 @@ class AofFeed:
             self._errors.exit_without_replies()
             return
         # If a partial write could not be undone, the retry continues after it.
-        self._buffer[0] = data[written:]
+        self.buffer[0] = data[written:]
         self.progress.written_size += written
         self.stats.written_bytes += written
         self._errors.write_failed(reason)
@@ -186,12 +194,7 @@ class AofFeed:
             try:
                 self._sync(file)
             except OSError as error:
-                engine.log(
-                    "warning",
-                    "Exiting, because an fsync of the AOF failed and appendfsync is 'always': "
-                    f"{error.strerror}",
-                )
-                self._errors.exit_without_replies()
+                self._sync_failed(error, in_background=False)
                 return
             spent_ns = engine.clock_ns() - start_ns
             self.stats.spent_ns += spent_ns
@@ -207,7 +210,7 @@ class AofFeed:
             try:
                 file.sync_in_background()
             except OSError as error:
-                self._errors.sync_failed(error)
+                self._sync_failed(error, in_background=True)
             else:
                 self._syncing = self.progress.written_size, self.progress.written_offset
 
@@ -219,10 +222,22 @@ class AofFeed:
         size, offset = self._syncing
         self._syncing = None
         if file.sync_error is not None:
-            self._errors.sync_failed(file.sync_error)
+            self._sync_failed(file.sync_error, in_background=True)
         else:
             self._errors.sync_recovered()
             self.progress.record_synced(size, offset)
+
+    def _sync_failed(self, error: OSError, *, in_background: bool) -> None:
+        """Have a background fsync repeated, or exit if replies were waiting for this one."""
+        if in_background:
+            self._errors.sync_failed(error)
+            return
+        self.engine.log(
+            "warning",
+            "Exiting, because an fsync of the AOF failed and appendfsync is 'always': "
+            f"{error.strerror}",
+        )
+        self._errors.exit_without_replies()
 
     # The file
 
@@ -231,7 +246,7 @@ class AofFeed:
         self.file = file
         self.progress.start_at(file.size)
         self._db = _NO_DB
-        self.positions.is_due = True
+        self.positions.begin_file()
         self._syncing = None
         self._last_sync_ms = self.engine.monotonic_ms
         self._errors.clear()
@@ -242,7 +257,7 @@ class AofFeed:
         if file is None:
             return
         self.flush(force=True)
-        if self._buffer:
+        if self.buffer:
             raise OSError(errno.ENOSPC, self._errors.write_error)
         if self.progress.synced_size != self.progress.written_size or self._syncing is not None:
             self._sync(file)
@@ -252,7 +267,7 @@ class AofFeed:
 
         The caller must call ``flush_and_sync`` first.
         """
-        assert not self._buffer
+        assert not self.buffer
         if self.file is not None:
             with contextlib.suppress(OSError):  # already fsynced, so nothing can be lost
                 self.file.close()
@@ -272,7 +287,7 @@ class AofFeed:
     def drop(self) -> None:
         """Close the file, discard the buffer and clear any errors."""
         file, self.file = self.file, None
-        self._buffer.clear()
+        self.buffer.clear()
         self._db = _NO_DB
         self._syncing = None
         self.progress.written_size = self.progress.synced_size = 0
@@ -291,12 +306,12 @@ class AofFeed:
     @property
     def buffered_bytes(self) -> int:
         """The number of bytes buffered but not yet written."""
-        return sum(map(len, self._buffer))
+        return sum(map(len, self.buffer))
 
     @property
     def is_fully_synced(self) -> bool:
         """Whether every command received so far has been written and fsynced."""
-        return not self._buffer and self.progress.synced_size == self.progress.written_size
+        return not self.buffer and self.progress.synced_size == self.progress.written_size
 
     @property
     def syncing(self) -> bool:

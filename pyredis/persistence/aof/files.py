@@ -12,16 +12,21 @@ Before version 7, Redis kept a single AOF file next to the RDB file. If such a f
 becomes the first base file.
 """
 
+import contextlib
 import re
 from typing import TYPE_CHECKING
 
+from pyredis.config.config import encode
 from pyredis.persistence.aof import manifest
 from pyredis.persistence.aof.loading import AofError
 from pyredis.persistence.aof.manifest import Manifest, ManifestError, ManifestSyncError
+from pyredis.persistence.labels import position_of
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
     from pyredis.engine.engine import Engine
+    from pyredis.persistence.kept import Content, Kept
+    from pyredis.persistence.position import Position
 
 
 class AofFiles:
@@ -95,33 +100,35 @@ class AofFiles:
         suffix = "rdb" if self._engine.config.aof_use_rdb_preamble else "aof"
         return before.with_base(self.filename, suffix)
 
-    def set_aside(self) -> Manifest:
-        """Give the AOF a second manifest, and return an empty one that reuses none of its names.
-
-        Once that is stored, nothing deletes the old files. Raises ManifestError.
-        """
+    def keep(self, kept: Kept, winner: Position) -> None:
+        """Keep the AOF on disk, which a new one will replace, unless ``winner`` contains it."""
         folder, old = self.folder, self.manifest
         assert folder is not None
-        name = f"{self.filename}.{old.base_seq}.replaced"
-        old.store(folder, name)
-        self._engine.log(
-            "warning",
-            f"The older AOF stays in {folder.folder}. If you do not need it, delete "
-            f"{name}{manifest.SUFFIX} and the files that it lists.",
-        )
-        return Manifest(base_seq=old.base_seq, increment_seq=old.increment_seq)
+        names = [part.name for part in old.parts if folder.exists(part.name)]
+        position = None
+        with contextlib.suppress(OSError):
+            position = position_of(folder, names)
+        if position is not None and winner.contains(position):
+            return
+
+        def renamed(prefix: str) -> list[bytes]:
+            lines = (part._replace(name=prefix + part.name).line() for part in old.parts)
+            return [encode("".join(lines))]
+
+        files: dict[str, Content] = {self.filename + manifest.SUFFIX: renamed}
+        kept.keep("The AOF", str(position or self.end()), files | dict.fromkeys(names, folder))
 
     # Files
 
-    def sizes(self) -> dict[str, int]:
-        """Return the size of each file of the AOF, by its path in ``dir``; 0 if it is missing."""
-        disk = self.disk
-        assert disk is not None
-        folder_name = self._engine.config.appenddirname
-        paths = [f"{folder_name}/{part.name}" for part in self.manifest.parts]
-        if not paths and disk.exists(self.filename):
-            paths = [self.filename]  # a single-file AOF
-        return {path: disk.size(path) if disk.exists(path) else 0 for path in paths}
+    def end(self) -> str:
+        """Return where the AOF on disk ends, as the names and sizes of its files; "" if nowhere."""
+        folder = self.folder
+        assert folder is not None
+        try:
+            ends = [f"{part.name!a}:{folder.size(part.name)}" for part in self.manifest.parts]
+        except OSError:
+            return ""
+        return " ".join(["off", *ends]) if ends else ""
 
     def check_unlisted(self) -> None:
         """Look after commands that have no manifest, since a new AOF would overwrite them.

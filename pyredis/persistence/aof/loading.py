@@ -17,12 +17,14 @@ Damaged files are handled as follows:
 
 Differs from Redis: a file other than the last is never truncated, not even before aborting. Empty
 files are ignored when deciding which file is last, because a rewrite that failed to start can leave
-one behind. With ``startup-guard``, what is cut off is kept in a file: one damaged digit of a length
-makes all later commands look like an incomplete one.
+one behind. What is cut off goes to ``kept.py``, since one damaged digit of a length makes all later
+commands look like an incomplete one.
+
+A journal is loaded in the same way, but only up to any damage, and no file is changed.
 """
 
 import contextlib
-from collections.abc import Generator, Iterator
+from collections.abc import Generator, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from pyredis.base.interfaces.machine import Address
@@ -30,8 +32,8 @@ from pyredis.engine import general, hotpath
 from pyredis.engine.context import PreservedContext
 from pyredis.engine.sessions.session import Session
 from pyredis.persistence.aof import position
-from pyredis.persistence.aof.manifest import BASE, Manifest
 from pyredis.persistence.aof.syntax import Malformed, Truncated, parse_item
+from pyredis.persistence.labels import as_fields, chunks_of, position_in
 from pyredis.persistence.loading import (
     REPORT_INTERVAL_NS,
     SLICE_NS,
@@ -42,9 +44,9 @@ from pyredis.persistence.loading import (
     log_summary,
     progress_line,
 )
+from pyredis.persistence.position import UNWRITTEN, Position
 from pyredis.persistence.rdb.format import SIGNATURES
 from pyredis.persistence.rdb.payload import BAD_FORMAT, INVALID_PAYLOAD
-from pyredis.persistence.store import StoreError, free_name, store
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Input
@@ -71,19 +73,23 @@ class AofFormatError(AofError):
 class AofLoading:
     """An AOF load in progress. Call ``step`` until it returns None."""
 
-    def __init__(self, loader: DataLoader, disk: Disk, manifest: Manifest) -> None:
-        """Prepare to load the files in ``manifest``. Raises AofError if one is missing."""
+    def __init__(
+        self, loader: DataLoader, disk: Disk, names: Sequence[str], *, is_journal: bool = False
+    ) -> None:
+        """Prepare to load these files, in order. Raises AofError if one is missing."""
         engine = self._engine = loader.engine
         self.loader = loader
         self._disk = disk
-        self._parts = list(manifest.parts)
+        self._names = names
+        self.is_journal = is_journal
+        self.damage = ""  # why the end of the files has not been loaded
         self.sizes: dict[str, int] = {}
-        for part in self._parts:
+        for name in names:
             try:
-                self.sizes[part.name] = disk.size(part.name)
+                self.sizes[name] = disk.size(name)
             except OSError as error:
                 raise AofError(
-                    f"Unable to obtain the AOF file {part.name} length. stat: {error.strerror}"
+                    f"Unable to obtain the AOF file {name} length. stat: {error.strerror}"
                 ) from error
         self.total_bytes = sum(self.sizes.values())
         self.loaded_bytes = 0
@@ -92,7 +98,7 @@ class AofLoading:
         self.used_memory = 0
         self.keys_loaded = 0
         self.keys_expired = 0
-        self.position: position.Position | None = None  # in the last annotation so far
+        self.position: Position | None = UNWRITTEN  # of the data so far; None if it is unknown
         self._report_ns = self.start_ns + REPORT_INTERVAL_NS
         self._work = self._run()
         self._until_ns = 0
@@ -139,23 +145,29 @@ class AofLoading:
         self._work.close()
 
     def _run(self) -> Generator[float]:
+        try:
+            for number, name in enumerate(self._names, 1):
+                is_last = not any(self.sizes[later] for later in self._names[number:])
+                if self.sizes[name]:
+                    yield from self._replay(name, is_last=is_last)
+        except AofError as error:
+            if not self.is_journal:
+                raise
+            self.damage = str(error).replace("\n", " ")
+
+    def _replay(self, name: str, *, is_last: bool) -> Generator[float]:
         engine = self._engine
-        for number, part in enumerate(self._parts, 1):
-            start_ns = engine.clock_ns()
-            is_last = not any(self.sizes[later.name] for later in self._parts[number:])
-            if not self.sizes[part.name]:
-                continue
-            try:
-                file = self._disk.open(part.name)
-            except OSError as error:
-                raise AofError(
-                    f"Fatal error: cannot read the AOF {part.name}: {error.strerror}"
-                ) from error
-            with contextlib.closing(file):
-                yield from _FileReplay(self, part.name, file, is_last=is_last).run()
-            kind = "base" if part.kind == BASE else "incr"
-            spent_s = (engine.clock_ns() - start_ns) / 1e9
-            engine.log("notice", f"DB loaded from {kind} file {part.name}: {spent_s:.3f} seconds")
+        start_ns = engine.clock_ns()
+        try:
+            file = self._disk.open(name)
+        except OSError as error:
+            raise AofError(f"Fatal error: cannot read the AOF {name}: {error.strerror}") from error
+        with contextlib.closing(file):
+            yield from _FileReplay(self, name, file, is_last=is_last).run()
+        kind = "incr" if name.endswith(".incr.aof") else "base"
+        spent_s = (engine.clock_ns() - start_ns) / 1e9
+        source = "the journal" if self.is_journal else f"{kind} file"
+        engine.log("notice", f"DB loaded from {source} {name}: {spent_s:.3f} seconds")
 
     @property
     def is_slice_over(self) -> bool:
@@ -163,31 +175,19 @@ class AofLoading:
         return self._engine.clock_ns() >= self._until_ns
 
     def truncate(self, name: str, size: int) -> None:
-        """Truncate the AOF file ``name`` to ``size`` bytes and fsync it.
-
-        Raises OSError, or AofError if the part that is cut off cannot be kept.
-        """
-        if self._engine.config.startup_guard:
-            self._keep_tail(name, size)
+        """Truncate the AOF file ``name`` to ``size`` bytes and fsync it. Raises OSError."""
+        tail = {f"{name}.end": lambda prefix: self._bytes_from(name, size)}
+        self.loader.kept.keep(f"The end of {name}", f"{self.position} {name} {size}", tail)
         with contextlib.closing(self._disk.append(name)) as output:
             output.truncate(size)
             output.sync()
         self.sizes[name] = size
+        self.damage = f"{name} has been cut at offset {size}"
 
-    def _keep_tail(self, name: str, start: int) -> None:
-        """Copy the end of a file to a new one, durably. Raises OSError or AofError."""
-        disk = self._disk
-        copy = free_name(disk, f"{name}.removed")
-        with contextlib.closing(disk.open(name)) as file:
-            while start and (skipped := file.read(min(start, _CHUNK_BYTES))):
-                start -= len(skipped)
-            try:
-                store(disk, copy, f"temp-{copy}", iter(lambda: file.read(_CHUNK_BYTES), b""))
-            except StoreError as error:
-                raise AofError(
-                    f"The damaged end of {name} stays, since it cannot be copied to {copy}: {error}"
-                ) from error
-        self._engine.log("warning", f"The removed bytes are in {disk.folder}/{copy}")
+    def _bytes_from(self, name: str, start: int) -> Iterator[bytes]:
+        for chunk in chunks_of(self._disk, name):
+            yield chunk[start:]
+            start = max(0, start - len(chunk))
 
 
 class _FileReplay:
@@ -206,6 +206,7 @@ class _FileReplay:
         self._data = b""
         self._offset = 0  # file offset of the first byte of _data
         self._good = 0  # file offset after the last complete command or transaction
+        self._noted = 0  # file offset up to which ``loading.position`` counts the commands
         self._cold = 0  # commands to run one by one before the hot path is tried again
         self._backoff = 0  # doubles each time that the hot path runs nothing
         self._cold_count = 0  # commands run one by one since the last pause
@@ -234,6 +235,9 @@ class _FileReplay:
                     yield self._take_pause_s()
         finally:
             self._engine.discard(self._session)
+            if self._good > self._noted:
+                known = None if loading.position == UNWRITTEN else loading.position
+                loading.position = position.with_further_writes(known)
 
     def _take_pause_s(self) -> float:
         """Return the key-load-delay, in seconds, for the commands run since the last pause."""
@@ -290,7 +294,9 @@ class _FileReplay:
         if old_style:
             engine.log("notice", "Reading the remaining AOF tail...")
         self._data = rdb.rest
-        self._offset = self._good = rdb.loaded_bytes - len(self._data)
+        self._offset = self._good = self._noted = rdb.loaded_bytes - len(self._data)
+        unknown = None if loading.loader.has_data() else UNWRITTEN
+        loading.position = position_in(as_fields(dataset.aux)) or unknown
 
     # The commands
 
@@ -315,9 +321,11 @@ class _FileReplay:
                     argv, end = parse_item(data, at)
                     if argv:
                         self._execute(argv, at)
-                    elif data.startswith(position.PREFIX, at):
-                        loading.position = position.parse(data[at:end])
+                    elif noted := position.noted(loading.position, data, at):
+                        loading.position, self._noted = noted, self._offset + end
                         self._cold = _COLD_MAX  # the next one would soon stop the hot path again
+                    elif self._noted == self._offset + at:  # no command precedes this annotation
+                        self._noted = self._offset + end
                     at = end
                     if self._cold:
                         self._cold -= 1
@@ -416,6 +424,8 @@ class _FileReplay:
             engine.log("warning", f"Revert incomplete MULTI/EXEC transaction in AOF file {name}")
         if not self._data and self._session.multi is None:
             return
+        if self._loading.is_journal:
+            raise AofError(f"{name} ends inside a command, after offset {self._good}.")
         if not config.aof_load_truncated:
             raise AofError(
                 f"Unexpected end of file reading the append only file {name}. To drop the "
@@ -433,6 +443,8 @@ class _FileReplay:
         """Handle malformed data: truncate the file if that is allowed, or raise AofError."""
         engine = self._engine
         name = self._name
+        if self._loading.is_journal:
+            raise AofError(f"{name} has {error.reason} at offset {error.offset}.")
         limit = engine.config.aof_load_corrupt_tail_max_size
         tail = self._loading.sizes[name] - self._good
         if self._is_last and limit and tail <= limit:

@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Final, Literal
 from pyredis.config.config import ConfigError
 from pyredis.engine.gates import GateOrder, flags_of
 from pyredis.engine.hooks import BeforeReplyOrder
-from pyredis.persistence import newest
 from pyredis.persistence.aof.base import write_base
 from pyredis.persistence.aof.errors import DiskErrors
 from pyredis.persistence.aof.feed import ALWAYS, AofFeed
@@ -36,7 +35,6 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk, Output
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
-    from pyredis.persistence.aof.position import Position
     from pyredis.persistence.loader import DataLoader
     from pyredis.persistence.saver import Saver
     from pyredis.protocol.specs.registry import Entry
@@ -62,12 +60,10 @@ class AofManager:
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
-        self._on_position_loaded: Callable[[int], None] = lambda offset: None
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
         self._other_bytes = 0  # current_bytes minus feed.stats.written_bytes
-        self.began_with_snapshot = False  # at startup, since the AOF was missing or older
-        self._superseded: dict[str, int] = {}  # the sizes of an AOF that our data has outgrown
-        saver.aof_mark = self._snapshot_mark
+        self.stopped_at = ""  # where the AOF on disk ends, if it has been switched off
+        self.feed.write = saver.space.write
         engine.config.subscribe(("appendonly",), self._switch)
         engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
         engine.config.subscribe(("dir",), self._move)
@@ -77,22 +73,6 @@ class AofManager:
         """Set the server's working directory, which contains the AOF directory."""
         self.files.disk = disk
         self._folder = disk.fixed()
-
-    def track_replication(
-        self,
-        *,
-        offset: Callable[[], int],
-        position: Callable[[], Position | None],
-        on_loaded: Callable[[int], None],
-    ) -> None:
-        """Relate the AOF to the replication stream.
-
-        ``offset`` returns the current replication offset, for WAITAOF. ``position`` returns the
-        position to record in the file, and ``on_loaded`` gets the offset that a loaded file has.
-        """
-        self.feed.progress.offset_source = offset
-        self.feed.positions.source = position
-        self._on_position_loaded = on_loaded
 
     def reset_stats(self) -> None:
         """Reset the AOF statistics (CONFIG RESETSTAT)."""
@@ -133,51 +113,17 @@ class AofManager:
         """The replication offset up to which the AOF is fsynced, or None unless the AOF is on."""
         return self.feed.progress.synced_offset if self.on else None
 
-    # Its relation to the snapshot (see ``newest.py``)
-
-    def supersede(self) -> None:
-        """Record that the dataset is at least as new as the AOF on disk, which gets no writes."""
-        with contextlib.suppress(OSError):  # Snapshots then count as older.
-            self._superseded = self.files.sizes()
-
-    @property
-    def stopped_at(self) -> str:
-        """Where the AOF on disk ends, if it gets no writes; otherwise ""."""
-        return "" if self.on or not self._superseded else _end(self._superseded)
-
-    def ends_at(self, end: str) -> bool:
-        """Return whether the AOF is still as it was when ``stopped_at`` had the value ``end``."""
-        with contextlib.suppress(OSError):
-            return _end(self.files.sizes()) == end
-        return False
-
     def take_files(self) -> None:
         """Claim the AOF for a rewrite. Keep any on disk whose data this server has not had.
 
-        Raises AofError or ManifestError.
+        Raises AofError.
         """
         if refusal := self.saver.claims.take_aof():
             raise AofError(refusal)
-        if self.on or not self.engine.config.startup_guard:
-            return
-        files = self.files
-        files.read()
-        with contextlib.suppress(OSError):  # The rewrite reports a folder that it cannot use.
-            if not files.manifest.empty and files.sizes() != self._superseded:
-                files.manifest = files.set_aside()
-
-    def _snapshot_mark(self) -> dict[str, object]:
-        """Return the AUX field for a snapshot that is taken now; none without an AOF."""
-        config, disk = self.engine.config, self.files.disk
-        names = config.appenddirname, config.appendfilename
-        if not config.startup_guard or disk is None or not any(map(disk.exists, names)):
-            return {}
-        sizes = {} if self.on else self._superseded
-        if self.on:
-            with contextlib.suppress(OSError):
-                sizes = self.files.sizes()
-                sizes[next(reversed(sizes))] += self.feed.buffered_bytes
-        return {newest.MARK_FIELD: newest.mark(sizes, is_on=self.on)}
+        position = self.saver.position()
+        if position is not None and not self.on:
+            self.files.read()
+            self.files.keep(self.saver.kept, position)
 
     # Start
 
@@ -193,13 +139,10 @@ class AofManager:
         self.files.upgrade_legacy_file()
         if self.files.manifest.empty:
             return None
-        return AofLoading(loader, folder, self.files.manifest)
+        return AofLoading(loader, folder, self.files.manifest.names)
 
     def loaded(self, loading: AofLoading) -> None:
-        """Record the file sizes and the position found by a completed AOF load."""
-        if loading.position is not None and self.engine.config.aof_position_enabled:
-            self.feed.positions.last = loading.position
-            self._on_position_loaded(loading.position.offset)
+        """Record the file sizes found by a completed AOF load."""
         base = self.files.manifest.base
         self.base_bytes = loading.sizes[base.name] if base is not None else 0
         self._resize(sum(loading.sizes.values()))
@@ -216,13 +159,13 @@ class AofManager:
         if folder is None:
             return
         files.make(folder)
-        self.began_with_snapshot = anew
         found = files.manifest
         try:
-            if anew and not found.empty:
-                found = files.set_aside()
+            if anew:
+                self.take_files()
+                found = found.rewritten(keep=0)
             is_new = not found.increments
-            if found.empty:
+            if anew or found.empty:
                 found = files.with_base(found)
                 assert found.base is not None
                 temporary = f"temp-rewriteaof-{self.engine.host.process_id}.aof"
@@ -308,7 +251,7 @@ class AofManager:
         if self.on:
             self.feed.finish()
             self.feed.drop()
-            self.supersede()
+            self.stopped_at = self.files.end()
         else:
             self.drop_temporary_incr()
         self._set_state(OFF)
@@ -339,7 +282,7 @@ class AofManager:
                 self.stop()
             finally:
                 self.files.disk = disk
-        self._superseded = {}  # An AOF in the new directory has other data.
+        self.stopped_at = ""  # An AOF in the new directory has other data.
         try:
             self.files.read()
         except AofError as error:
@@ -351,6 +294,8 @@ class AofManager:
     def _set_state(self, state: State) -> None:
         """Set ``state``, which nothing else writes, and run the ``on_state_change`` hooks."""
         self.state = state
+        if self.on:
+            self.stopped_at = ""
         self._update_feed()
         for job in self.on_state_change:
             job()
@@ -358,15 +303,9 @@ class AofManager:
 
     def _update_feed(self) -> None:
         """Subscribe the AOF writer to propagated commands if it has a file; else unsubscribe it."""
-        feeds = self.engine.feeds
         wanted = self.feed.file is not None
-        if (self.feed in feeds) != wanted:
-            if wanted:
-                feeds.append(self.feed)
-            else:
-                feeds.remove(self.feed)
-            self.engine.update_observers()
-            self.engine.before_reply.set(BeforeReplyOrder.AOF, self.end_batch, wanted=wanted)
+        self.engine.set_feed(self.feed, wanted=wanted)
+        self.engine.before_reply.set(BeforeReplyOrder.AOF, self.end_batch, wanted=wanted)
 
     def append_to(self, file: Output) -> None:
         """Append subsequent commands to the new incremental file ``file``."""
@@ -380,8 +319,7 @@ class AofManager:
             with contextlib.suppress(OSError):  # the size only affects automatic rewrites
                 self._resize(folder.size(base) + self.feed.progress.written_size)
                 self.base_bytes = self.current_bytes
-        if self.off:
-            self.supersede()
+        self.stopped_at = ""
         if self.waiting:
             self._set_state(ON)
 
@@ -415,10 +353,11 @@ class AofManager:
                 self.errors.exit_without_replies()
             raise
 
-    def prepare_exit(self, *, force: bool) -> None:
+    def prepare_exit(self, *, force: bool, nosave: bool) -> None:
         """Prepare for shutdown: kill any rewrite child, then flush and fsync the AOF.
 
-        Raises Error if exiting would lose data, unless ``force`` is set.
+        Raises Error if exiting would lose data, unless ``force`` is set. As in Redis, ``nosave``
+        is enough to exit although the disk fails.
         """
         log = self.engine.log
         if self.waiting:  # even if the initial rewrite is only scheduled
@@ -427,10 +366,10 @@ class AofManager:
             self.rewriter.kill()
         if self.on:
             log("notice", "Calling fsync() on the AOF file.")
-            self.feed.positions.note_exit()
+            self.feed.note_position()
             self.feed.finish()
             if not self.feed.is_fully_synced and self.engine.exit_status is None:
-                self._may_exit(force, "Error writing the last changes to the AOF")
+                self._may_exit(force or nosave, "Error writing the last changes to the AOF")
 
     def _may_exit(self, force: bool, problem: str) -> None:
         """Log ``problem`` and abort the shutdown by raising Error, unless ``force`` is set."""
@@ -475,8 +414,3 @@ class AofManager:
         if self.files.disk is None:
             raise Error(_NO_DISK)
         return self.rewriter.request(in_transaction=in_transaction)
-
-
-def _end(sizes: dict[str, int]) -> str:
-    """Describe where an AOF ends. Empty files do not count, since a start can add one."""
-    return newest.mark({path: size for path, size in sizes.items() if size}, is_on=False)

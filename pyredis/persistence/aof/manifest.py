@@ -89,6 +89,11 @@ class Manifest(NamedTuple):
         """The files to load, in order: the base file, then the incremental files."""
         return ((self.base,) if self.base else ()) + self.increments
 
+    @property
+    def names(self) -> list[str]:
+        """The names of ``parts``."""
+        return [part.name for part in self.parts]
+
     # Changes
 
     def with_base(self, filename: str, suffix: str) -> Manifest:

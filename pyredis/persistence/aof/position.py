@@ -1,97 +1,102 @@
-"""The position of an AOF in the replication stream, by which restarted nodes can be compared.
+"""How an AOF or a journal notes its position (``persistence/position.py``).
 
-Redis' AOF does not say how much of the stream it holds, so after a full stop the oldest copy looks
-as good as the newest. With ``aof-position-enabled``, an annotation follows each batch of writes:
+Redis skips these annotations. The first in a file, and the first after a fork, has the whole
+position. The others have only the offset:
 
-    #POS:5120:9f3c11aa:07be42d0
+    #POS:5120:9f3c11aa:07be42d0@4800
+    #AT:5187
 
-It has the replication offset, and the first digits of the current and the previous replication ID.
-Redis skips annotations. A node that restarts continues at this offset, under a new ID. So offsets
-stay comparable across restarts, but allow no partial resync: the file may end after a write and
-before its annotation.
+A server with a replication stream notes each batch of writes, since its replicas may have any of
+them. A server without one notes its position only when a copy of the data is made. Commands after
+the last annotation count as one further write, which is enough to rank the file above that copy.
 """
 
+import contextlib
 import re
 from collections.abc import Callable
-from pathlib import Path
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.aof import manifest
+from pyredis.persistence.position import Position, parse
 
-PREFIX: Final = b"#POS:"
-ID_CHARS: Final = 8
-_LINE: Final = re.compile(rb"#POS:([0-9]{1,18}):([0-9a-f]{8}):([0-9a-f]{8})\r\n")
-_LINE_MAX_BYTES: Final = 64
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk
 
-
-class Position(NamedTuple):
-    """How much of the replication stream a copy of the data holds."""
-
-    offset: int
-    replid: str
-    previous: str  # the history from which a promotion has forked; zeros if there was none
-
-    def __str__(self) -> str:
-        return f"{self.offset}:{self.replid}:{self.previous}"
-
-    def is_ahead_of(self, other: Position) -> bool:
-        """Return whether this copy has writes that ``other`` lacks.
-
-        What a replaced primary accepted after the fork does not count: the group has discarded it.
-        """
-        is_replaced = self.replid == other.previous
-        return self.offset > other.offset and not is_replaced
+CHUNK_BYTES: Final = 1 << 18
+_WHOLE: Final = b"#POS:"
+_OFFSET: Final = b"#AT:"
+_LINE: Final = re.compile(rb"#POS:([\w:@]+)\r\n|#AT:(\d{1,19})\r\n")
+_LINE_MAX_BYTES: Final = 1024
 
 
 class PositionNotes:
-    """Adds the annotations to the AOF that is being written."""
+    """Adds the annotations to the file that is being written."""
 
     def __init__(self) -> None:
-        self.source: Callable[[], Position | None] = lambda: None  # returns the current position
-        self.last: Position | None = None  # in the last annotation that was loaded or written
-        self.is_due = False  # the file lacks the annotation for its last commands
+        self.source: Callable[[], Position | None] = lambda: None  # None if positions are off
+        self.has_stream: Callable[[], bool] = lambda: False
+        self.is_behind = False  # there are commands after the last annotation
+        self._history = ""  # the ID in the last annotation of this file
 
-    def append_if_due(self, buffer: list[bytes]) -> None:
-        """Append the current position to the AOF's write buffer, if an annotation is due."""
-        if self.is_due:
-            self.is_due = False
-            self.last = self.source()
-            if self.last is not None:
-                buffer.append(annotation(self.last))
+    def begin_file(self) -> None:
+        """Let the next annotation have the whole position."""
+        self._history, self.is_behind = "", False
 
-    def note_exit(self) -> None:
-        """Have the next flush annotate the position, although no command may have been written.
+    def append(self, buffer: list[bytes], *, is_fresh: bool, is_copied: bool = False) -> None:
+        """Add annotations to the write buffer, if one is due or the data is being copied.
 
-        PINGs to replicas advance the offset too, but are not in the AOF. Without its final offset,
-        a primary could seem to be behind its own replicas after a restart.
+        ``is_fresh`` says that no part of the buffer is in the file, as after a failed write.
         """
-        self.is_due = True
+        if not self.is_behind or (position := self.source()) is None:
+            return
+        if position.history != self._history:
+            if self.has_stream() and is_fresh:
+                # If a power cut tears this batch, what is left must count in the new history.
+                start = position.forks[0][1] if position.forks else 0
+                buffer.insert(0, annotation(position._replace(offset=start)))
+            buffer.append(annotation(position))
+        elif is_copied or self.has_stream():
+            buffer.append(b"#AT:%d\r\n" % position.offset)
+        else:
+            return
+        self._history, self.is_behind = position.history, False
 
 
-def annotation(text: Position | str) -> bytes:
-    """Return the line of the AOF for a position, or for its text."""
-    return PREFIX + str(text).encode() + b"\r\n"
+def annotation(position: Position) -> bytes:
+    """Return the line for a whole position."""
+    return b"%b%b\r\n" % (_WHOLE, str(position).encode())
 
 
-def parse(line: bytes) -> Position | None:
-    """Return the position in an annotation, or None if it has none."""
-    found = _LINE.match(line)
-    if found is None:
+def noted(before: Position | None, data: bytes, at: int) -> Position | None:
+    """Return the position in the annotation at ``at``, which follows ``before``; or None."""
+    if (found := _LINE.match(data, at)) is None:
         return None
-    return Position(int(found[1]), found[2].decode(), found[3].decode())
+    if found[1]:
+        return parse(found[1].decode())
+    return before and Position(before.history, int(found[2]), before.forks)
 
 
-def read(manifest_path: Path) -> Position | None:
-    """Return the last position in an AOF without loading it. Raises OSError or ManifestError."""
-    import mmap  # only tools need it, and the browser's Python may lack it
+def with_further_writes(position: Position | None) -> Position | None:
+    """Return the position of a file that has commands after the annotation ``position``."""
+    return position and position._replace(offset=position.offset + 1)
 
-    for part in reversed(manifest.decode(manifest_path.read_bytes()).increments):
-        path = manifest_path.with_name(part.name)
-        if not path.stat().st_size:
-            continue  # an empty file cannot be mapped
-        with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
-            at = len(data)
-            while (at := data.rfind(PREFIX, 0, at)) >= 0:
-                if found := parse(data[at : at + _LINE_MAX_BYTES]):  # else it was cut off
-                    return found
-    return None
+
+def scan(disk: Disk, name: str) -> tuple[Position | None, bool]:
+    """Return a file's last annotation, and whether commands follow it. Raises OSError."""
+    position, has_more, data = None, False, b"\n"
+    with contextlib.closing(disk.open(name)) as file:
+        while chunk := file.read(CHUNK_BYTES):
+            data = data[-_LINE_MAX_BYTES:] + chunk
+            end = len(data) - len(chunk) - 1
+            for start in sorted(_last_line(data, each) for each in (_WHOLE, _OFFSET)):
+                if start and (found := noted(position, data, start)):
+                    position, has_more, end = found, False, start
+            has_more = has_more or data.find(b"\n*", end) >= 0
+    return position, has_more
+
+
+def _last_line(data: bytes, prefix: bytes) -> int:
+    """Return where the last annotation with this prefix begins, or 0. A crash can tear one."""
+    at = len(data)
+    while (at := data.rfind(b"\n" + prefix, 0, at)) >= 0 and not _LINE.match(data, at + 1):
+        pass
+    return at + 1

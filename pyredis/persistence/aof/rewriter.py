@@ -33,6 +33,7 @@ from pyredis.protocol.resp import Error
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import ChildEnd, Disk, Report
+    from pyredis.config.config import Config
     from pyredis.persistence.aof.manager import AofManager
 
 CHILD_TITLE: Final = "redis-aof-rewrite"
@@ -59,7 +60,6 @@ class AofRewriter:
         self._failed_syncs = 0  # errors.failed_syncs when the running rewrite started
         self._covered_syncs = 0  # errors.failed_syncs when the last successful rewrite started
         self._state_at_start = ""  # the AOF state when the running rewrite started
-        self._dirty_at_start = 0  # ks.dirty then
         self._delay_minutes = 0
         self._not_before_ms: int | None = None
 
@@ -91,7 +91,7 @@ class AofRewriter:
         folder = self._files.folder
         if folder is None or self._process.purpose:
             return False
-        self._state_at_start, self._dirty_at_start = self._manager.state, engine.ks.dirty
+        self._state_at_start = self._manager.state
         try:
             self._manager.take_files()
             self._files.make(folder)
@@ -185,10 +185,6 @@ class AofRewriter:
         if self._state_at_start != manager.state:
             # The AOF was enabled or disabled meanwhile, so no incremental file continues this base.
             log("notice", "Background AOF rewrite discarded: it is no longer needed")
-        elif end.succeeded and manager.off and manager.saver.covered > self._dirty_at_start:
-            # Its file would be the later one, so a start would prefer it.
-            log("notice", "Background AOF rewrite starts over: a snapshot has newer data")
-            self.scheduled = True
         elif end.succeeded:
             log("notice", "Background AOF rewrite terminated with success")
             self.last_cow_bytes = self._process.report.cow_bytes
@@ -294,13 +290,10 @@ class AofRewriter:
                 engine.log("notice", "Rewriting the AOF, because an fsync has failed")
                 self.begin()
             return
-        percentage = engine.config.auto_aof_rewrite_percentage
-        size = manager.current_bytes
-        if manager.on and percentage and size > engine.config.auto_aof_rewrite_min_size:
-            growth = size * 100 // (manager.base_bytes or 1) - 100
-            if growth >= percentage and not self._is_backing_off():
-                engine.log("notice", f"Starting automatic rewriting of AOF on {growth}% growth")
-                self.begin()
+        growth = growth_past_limit(engine.config, manager.current_bytes, manager.base_bytes)
+        if manager.on and growth is not None and not self._is_backing_off():
+            engine.log("notice", f"Starting automatic rewriting of AOF on {growth}% growth")
+            self.begin()
 
     def _is_backing_off(self) -> bool:
         """Return whether the next rewrite must wait. Also advances the backoff."""
@@ -322,6 +315,14 @@ class AofRewriter:
             f"{self._delay_minutes} minutes.",
         )
         return True
+
+
+def growth_past_limit(config: Config, size: int, base_size: int) -> int | None:
+    """Return how far files have outgrown their base, in percent, if that calls for a rewrite."""
+    percentage = config.auto_aof_rewrite_percentage
+    growth = size * 100 // (base_size or 1) - 100
+    is_due = percentage and size > config.auto_aof_rewrite_min_size and growth >= percentage
+    return growth if is_due else None
 
 
 def _temporary(process_id: int) -> str:

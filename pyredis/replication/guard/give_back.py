@@ -4,7 +4,7 @@ That link has passed the primary's password, ACL and TLS already, so the primary
 reach the replica or to log in there. The exchange replaces the answer to PSYNC:
 
     replica                                 primary
-    REPLCONF capa gives-back ...
+    REPLCONF capa position=...
     PSYNC replid offset             -->
                                     <--     +GIVEBACK
     REPLCONF snapshot <bytes>       -->
@@ -20,17 +20,6 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Report, Write
     from pyredis.replication.role import Replication
 
-GIVES_BACK: Final = "gives-back"
-"""The capability of a replica that takes part in this exchange."""
-
-HAS_YOUR_KEYS: Final = "has-your-keys"
-"""The capability by which a replica says that it has keys, and got them from this address."""
-
-GIVES_NOTHING: Final = "gives-nothing"
-"""The capability of a replica whose data is outdated, or is in a file already (``origin.py``)."""
-
-OFFERS: Final = frozenset((GIVES_BACK, HAS_YOUR_KEYS, GIVES_NOTHING))
-
 REQUEST: Final = b"GIVEBACK"
 
 
@@ -44,6 +33,16 @@ class GiveBack:
         self._has_child = False  # and the child has not exited
         self.is_waiting = False  # for another child to end; no further one may start
         replication.engine.cron_jobs.append(self._cron)
+
+    def on_answer(self, line: bytes) -> None:
+        """Handle an answer to PSYNC that Redis never gives."""
+        replication = self._replication
+        if line == b"+" + REQUEST:
+            self.send_piece()
+        else:
+            reason = f"Unexpected reply to PSYNC from master: {line.decode('utf-8', 'replace')}"
+            replication.engine.log("warning", reason)
+            replication.perform(replication.replica.drop(replication.engine.monotonic_ms, reason))
 
     def send_piece(self) -> None:
         """Send the next piece of the snapshot, as soon as the child has produced it."""
@@ -59,7 +58,7 @@ class GiveBack:
         data = child.read_stream(CHUNK_BYTES)
         child.watch_stream(self.send_piece if data is None else None)
         if data is not None:
-            replication.perform(replication.replica.give_back(data))
+            replication.perform(replication.replica.respond(b"REPLCONF", b"snapshot", data))
 
     def _cron(self) -> None:
         if self.is_waiting:

@@ -1,57 +1,77 @@
-"""The record: what a server remembers about replication across a restart, even without persistence.
+"""The record: what a member of a group remembers across a restart, even without persistence.
 
 It is a small file in ``dir``. Its name has the port, since servers may share a directory. Each line
 is a version in JSON, and the last whole one counts. Appending needs no blocking fsync, as replacing
 the file does, so a slow disk cannot delay a failover.
+
+A last line such as ``complete 6f1c...`` says that the data files have every write, unless the
+machine has booted since; that is its boot ID. After an orderly stop it is ``complete stopped``.
+Removing that line needs no space, so it works when a full disk makes the files incomplete.
 """
 
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from pyredis.base.starting import load
+from pyredis.persistence.position import UNWRITTEN, Position, parse
 from pyredis.persistence.store import StoreError, store
-from pyredis.replication.history import NO_OFFSET
 
 if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk
     from pyredis.persistence.saver import Saver
 
+STOPPED: Final = "stopped"
+ENDLESS: Final = 1 << 62  # the offset of a history that is still being written
+_COMPLETE: Final = b"\ncomplete "
 _MAX_BYTES: Final = 1 << 20
 _REPLACE_AT_BYTES: Final = 16_000
 
 
 class Record(NamedTuple):
-    """The facts in the file. The empty record stands for no file."""
+    """The facts in the file. Lists have spaces between their items."""
 
-    # Of a replica
-    primary: str = ""  # the address from which its data has come
-    primary_replid: str = ""  # and the stream
-    sync_stamp: int = 0  # the ``Disk.stamp`` of the snapshot that its last full sync has left
+    primary: str = ""  # of a replica: the address from which its data has come
+    replicas: str = ""  # of a primary: the addresses of those that it has had lately
+    history: str = ""  # of a primary: a position that contains every state that they can have
+    snapshots: str = ""  # the names of the snapshot and of a coming one; "" if unknown
+    complete: str = ""  # a boot ID or ``STOPPED``; "" if the files may lack writes
 
-    # Of a primary
-    replicas: str = ""  # the addresses of those that it has had lately, with spaces between
-    replid: str = ""  # of its stream
-    replid2: str = ""  # of the stream from which that has forked
-    fork_offset: int = 0  # the last byte that the two streams share
-    saved_stamp: int = 0  # the ``Disk.stamp`` of the snapshot that it has last loaded or saved
-    exit_offset: int = NO_OFFSET  # the end of the stream, if the process has exited in order
-    exit_stamp: int = 0  # the ``Disk.stamp`` of the snapshot at that exit
-    aof_end: str = ""  # of an AOF that has stopped, and so lacks the rest of the stream
-
-    def progress(self, replid: str, offset: int) -> int:
-        """Return how much of the primary's stream this history has; NO_OFFSET for another one."""
-        if replid == self.replid:
-            return offset
-        return min(offset, self.fork_offset) if replid == self.replid2 else NO_OFFSET
+    @property
+    def position(self) -> Position:
+        """The field ``history`` as a position."""
+        return parse(self.history) or UNWRITTEN
 
 
 def _parse(text: bytes) -> Record:
     """Return the last whole version. Raises ValueError, TypeError or RecursionError."""
     # A power cut or a full disk can tear a line, which then has no end.
     lines = [line for line in text.splitlines() if line.endswith(b"}")] or [text]
-    record = Record(**load("json").loads(lines[-1]))
-    if list(map(type, record)) != list(map(type, Record())):
+    fields = dict(load("json").loads(lines[-1]))
+    complete = text.rpartition(b"}" + _COMPLETE)[2] if b"}" + _COMPLETE in text else b""
+    if "replid" in fields:
+        record = _migrated(fields)
+    else:
+        record = Record(**fields, complete="" if b"\n" in complete else complete.decode())
+    if not all(isinstance(each, str) for each in record):
         raise TypeError("a field has the wrong type")
     return record
+
+
+def _migrated(old: dict[str, Any]) -> Record:
+    """Convert the record of a release that had no journal. It has an offset after a stop."""
+    history = UNWRITTEN
+    for replid, offset in ((old["replid2"], old["fork_offset"]), (old["replid"], ENDLESS)):
+        if replid and offset >= 0:
+            history = history.after_write(replid, offset)
+    complete = STOPPED if old["exit_offset"] >= 0 else ""
+    return Record(old["primary"], old["replicas"], str(history), complete=complete)
+
+
+def _is_urgent(before: Record | None, record: Record) -> bool:
+    """Return whether a start could trust the wrong files if a power cut undid this change."""
+    if before is None or record.complete == STOPPED:
+        return True
+    return not set(before.snapshots.split()).issuperset(record.snapshots.split())
 
 
 class RecordFile:
@@ -61,7 +81,8 @@ class RecordFile:
         self._saver = saver
         self._name = ""
         self._has_warned = False
-        self.record = Record()
+        self._is_current = False  # this process has written the file, and it holds ``record``
+        self.record: Record | None = None
 
     def load(self) -> None:
         """Read the file, if there is one."""
@@ -72,38 +93,52 @@ class RecordFile:
         try:
             with closing(disk.open(self._name)) as file:
                 self.record = _parse(file.read(_MAX_BYTES))
-        except (OSError, ValueError, TypeError, RecursionError) as error:
+        except (OSError, ValueError, TypeError, LookupError, RecursionError) as error:
             engine.log("warning", f"startup-guard: ignoring {self._name}: {error}")
 
-    def snapshot_stamp(self) -> int:
-        """Return the stamp of the snapshot file; 0 if there is none."""
-        if (disk := self._saver.disk) is not None:
+    def remove(self) -> None:
+        """Delete the file."""
+        if self.record is not None and (disk := self._saver.disk) is not None:
+            self.record, self._is_current = None, False
             with suppress(OSError):
-                return disk.stamp(self._saver.engine.config.dbfilename)
-        return 0
+                disk.remove(self._name)
+                disk.sync_directory()
 
-    def save(self, record: Record, *, wait: bool = False) -> None:
-        """Write ``record``, if it has changed. With ``wait``, block until it is durable."""
-        if record == self.record:
-            return
+    def save(self, record: Record) -> None:
+        """Write ``record``, if it has changed."""
+        before, disk = self.record, self._saver.disk
         self.record = record
-        disk, name = self._saver.disk, self._name
-        if disk is None:
+        if record == before or disk is None:
             return
+        was_current, self._is_current = self._is_current, False
         try:
-            line = load("json").dumps(record._asdict()).encode()  # The import opens files, too.
-            if record == Record():
-                if disk.exists(name):
-                    disk.remove(name)
-                    disk.sync_directory()
-            elif wait or not disk.exists(name) or disk.size(name) > _REPLACE_AT_BYTES:
-                store(disk, name, f"temp-{name}", [line])
-            else:
-                with closing(disk.append(name)) as output:
-                    output.write(b"\n" + line)
-                    output.sync_in_background()
+            if not record.complete:
+                self._cut_last_line(disk)
+            self._write(disk, record, replaces=not was_current or _is_urgent(before, record))
+            self._is_current = True
         except (OSError, StoreError) as error:
             if not self._has_warned:
                 self._has_warned = True
                 cause = error.__cause__ or error
-                self._saver.engine.log("warning", f"startup-guard: cannot write {name}: {cause}")
+                text = f"startup-guard: cannot write {self._name}: {cause}"
+                self._saver.engine.log("warning", text)
+
+    def _cut_last_line(self, disk: Disk) -> None:
+        """Remove the line that calls the files complete, if there is one. Raises OSError."""
+        if disk.exists(self._name):
+            with closing(disk.open(self._name)) as file:
+                start, found, rest = file.read(_MAX_BYTES).rpartition(_COMPLETE)
+            if found and b"\n" not in rest:
+                with closing(disk.append(self._name)) as output:
+                    output.truncate(len(start))
+
+    def _write(self, disk: Disk, record: Record, *, replaces: bool) -> None:
+        fields, name = record._asdict(), self._name
+        complete = fields.pop("complete").encode()
+        text = load("json").dumps(fields).encode() + (_COMPLETE + complete if complete else b"")
+        if replaces or not disk.exists(name) or disk.size(name) > _REPLACE_AT_BYTES:
+            store(disk, name, f"temp-{name}", [text], space=self._saver.space)
+        else:
+            with closing(disk.append(name)) as output:
+                output.write(b"\n" + text)
+                output.sync_in_background()

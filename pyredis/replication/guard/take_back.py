@@ -4,97 +4,132 @@ A pyredis replica sends the snapshot itself (``give_back.py``). From Redis, it h
 Redis serves a full sync only while its own link is up, so its PSYNC is answered with +CONTINUE and
 no stream. The primary then connects to it as a replica would, with ``masterauth``.
 
-Afterwards the primary continues the snapshot's history under a new ID, as if it had saved that
-snapshot itself before the restart. So the replica needs only a partial resync.
+The snapshot is parsed as it arrives, so the copy works on a full disk. Afterwards the primary
+continues the snapshot's history under a new ID, as if it had saved that snapshot itself before the
+restart. So the replica needs only a partial resync.
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from pyredis.persistence.loading import LoadError, Loading
+from pyredis.persistence.position import UNWRITTEN, Position
 from pyredis.protocol.resp import NO_REPLY, Error, Reply, Simple
-from pyredis.replication.guard.give_back import GIVES_BACK, REQUEST
-from pyredis.replication.history import NO_OFFSET
-from pyredis.replication.outcomes import FullSync
+from pyredis.replication.guard.give_back import REQUEST
+from pyredis.replication.guard.machine import CopyEnded, Progress
+from pyredis.replication.guard.offers import stated_position
+from pyredis.replication.outcomes import Continue, Effect, Failed, SnapshotData, SnapshotEnd
 
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
-    from pyredis.persistence.rdb.dataset import Dataset
+    from pyredis.persistence.loader import DataLoader
     from pyredis.replication.attached_replica import AttachedReplica
     from pyredis.replication.role import Replication
 
 
 class TakeBack:
-    """One copy at a time from a replica to this primary. It reports the result to the guard."""
+    """One copy at a time from a replica to this primary."""
 
-    def __init__(self, replication: Replication) -> None:
+    def __init__(
+        self,
+        replication: Replication,
+        loader: DataLoader,
+        report: Callable[[Progress | CopyEnded], None],
+    ) -> None:
+        """``report`` gets the progress and the result, upon which it has to call ``stop``."""
         self._replication = replication
         self._engine = replication.engine
+        self._loader = loader
+        self._report = report
+        self._loading: Loading | None = None
         self.source: AttachedReplica | None = None  # None unless a copy is in progress
-        self._heard_ms = 0  # when the last piece arrived
+        self.position = UNWRITTEN  # of the source's data
+        self.taken_from = ""  # the source of the last copy that has succeeded
 
-    def begin(self, replica: AttachedReplica) -> Reply:
-        """Start to copy a replica, and return the answer to its PSYNC."""
-        replication, now_ms = self._replication, self._engine.monotonic_ms
-        self.source, self._heard_ms = replica, now_ms
-        replication.schedule()
-        if GIVES_BACK in replica.offers:
-            return Simple(REQUEST)
-        replication.perform(replication.replica.follow(now_ms, replica.host, replica.port))
-        return Simple(b"CONTINUE")
-
-    def on_piece(self, session: Session, data: bytes) -> Reply:
-        """Handle REPLCONF snapshot. Raises Error unless this session has been asked for it."""
-        receiver = self._replication.receiver
-        if not self._is_sent_by(session) or receiver.next_ms is not None:
-            raise Error("ERR This server has not asked for a snapshot")
-        self._heard_ms = self._engine.monotonic_ms
-        if receiver.snapshot is None:
-            receiver.expect(FullSync(replid="", offset=NO_OFFSET))
-            receiver.begin(-1)
-        if data:
-            receiver.receive(data)
+    def begin(self, replica: AttachedReplica, position: Position) -> None:
+        """Start to copy a replica, and answer its PSYNC."""
+        replication, engine = self._replication, self._engine
+        engine.log(
+            "warning",
+            f"This node has lost data in a restart, and copies it back from {replica.name}. "
+            "To discard that data instead, start this node with startup-guard no.",
+        )
+        self.source, self.position, self._loading = replica, position, Loading(self._loader)
+        if self._is_sent_by(replica.session):
+            replica.answer_later(engine, b"+" + REQUEST)
         else:
-            receiver.end()
-        return Simple(REQUEST) if data and self.source is not None else NO_REPLY
+            replica.answer_later(engine, b"+CONTINUE")
+            replication.schedule()
+            now_ms = engine.monotonic_ms
+            replication.perform(replication.replica.follow(now_ms, replica.host, replica.port))
 
     def _is_sent_by(self, session: Session) -> bool:
         source = self.source
-        return source is not None and source.session is session and GIVES_BACK in source.offers
+        if source is None or source.session is not session:
+            return False
+        return stated_position(source.offers) is not None
+
+    def on_piece(self, session: Session, data: bytes) -> Reply:
+        """Handle REPLCONF snapshot. Raises Error unless this session has been asked for it."""
+        if not self._is_sent_by(session):
+            raise Error("ERR This server has not asked for a snapshot")
+        self.on_effect(SnapshotData(data) if data else SnapshotEnd())
+        return NO_REPLY if self.source is None else Simple(REQUEST)
+
+    def on_effect(self, effect: Effect) -> None:
+        """Handle an output of the link to a Redis replica, or its like."""
+        if (loading := self._loading) is None:
+            return
+        try:
+            match effect:
+                case SnapshotData():
+                    self._replication.received_bytes += len(effect.data)
+                    loading.feed(effect.data)
+                    self._report(Progress())
+                case SnapshotEnd():
+                    self._install(loading)
+                case Continue():
+                    self._fail("it has sent no snapshot")
+                case Failed():
+                    self._fail(effect.reason)
+        except LoadError as error:
+            self._fail(str(error).split("\n")[-1])
 
     def on_disconnect(self, session: Session) -> None:
         """Give up a snapshot whose sender has left before its end."""
-        if self._is_sent_by(session) and self._replication.receiver.next_ms is None:
-            self.fail("the connection was closed")
+        if self._is_sent_by(session):
+            self._fail("the connection was closed")
 
-    def check_timeout(self) -> None:
-        """Give up a snapshot whose sender has been silent for ``repl-timeout``."""
-        engine, source = self._engine, self.source
-        is_late = engine.monotonic_ms - self._heard_ms > engine.config.repl_timeout * 1000
-        if source is not None and is_late:
-            self.on_disconnect(source.session)
-
-    def on_loaded(self, dataset: Dataset) -> None:
-        """Continue the history of the snapshot, which has replaced our data."""
-        replication = self._replication
+    def _install(self, loading: Loading) -> None:
+        """Replace our data, and continue the history of the snapshot. Raises LoadError."""
+        replication, files = self._replication, self._loader.files
+        assert self.source is not None
+        if loading.done and self._loader.position == UNWRITTEN and not self.taken_from:
+            files.keep_data(self.position)  # Only then can clients have written.
+        dataset = self._loader.install_dataset(loading)
+        files.is_beyond_snapshot = True
+        self.taken_from = self.source.name
         self.stop()
+        self._engine.log("warning", "The data is back, and this node serves again.")
+        replication.primary.disconnect_all()
         replication.primary.drop_backlog()
         replication.history.start_new()
+        replication.continue_at(self.position)
         self._engine.data_replaced()
         replication.primary.force_select()
         replication.restore_history(dataset)
-        replication.guard.on_taken_back()
+        self._report(CopyEnded(ok=True))
         replication.hooks.on_taken_back()
 
-    def fail(self, reason: str) -> None:
-        """End the copy, if there is one, without a result. Our own data is unchanged."""
-        if (source := self.source) is not None:
-            self.stop()
-            self._replication.guard.on_copy_failed(source, reason)
+    def _fail(self, reason: str) -> None:
+        """End the copy without a result. Our own data is unchanged."""
+        assert self.source is not None
+        self._engine.log("warning", f"startup-guard cannot copy {self.source.name}: {reason}")
+        self._report(CopyEnded(ok=False))
 
     def stop(self) -> None:
-        """Close the connections of the copy, and discard what has not been loaded."""
-        replication = self._replication
-        source, self.source = self.source, None
+        """Close the connections of the copy, if there is one, and discard what it has read."""
+        source, self.source, self._loading = self.source, None, None
         if source is not None:
-            replication.perform(replication.replica.unfollow())
-            replication.receiver.abandon()
+            self._replication.perform(self._replication.replica.unfollow())
             self._engine.close(source.session, "now")

@@ -21,7 +21,6 @@ A sync started by ``sync_in_background`` completes when the simulation calls ``f
 
 import errno
 import os
-import zlib
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
@@ -278,10 +277,6 @@ class SimDisk:
             return sorted(n.removeprefix(prefix) for n in self._names if n.startswith(prefix))
         return sorted([*(name for name in self._names if "/" not in name), *self._folders])
 
-    def stamp(self, name: str) -> int:
-        """Return the checksum of a file, since this disk has no clock. Raises OSError."""
-        return zlib.crc32(self._find(name).data)
-
     def exists(self, name: str) -> bool:
         """Return whether a file or directory has this name."""
         return name in self._names or name in self._folders
@@ -289,12 +284,6 @@ class SimDisk:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes. Raises OSError if it does not exist."""
         return len(self._find(name).data)
-
-    def modified_s(self, name: str) -> float:
-        """Return 0: simulated files have no times."""
-        return 0
-
-    placed_s = modified_s
 
     def copy_access(self, model: str, name: str) -> None:
         """Do nothing: simulated files have no owners."""
@@ -338,6 +327,17 @@ class SimDisk:
             names[new] = names.pop(old)
 
         self._change((_parent(old), _parent(new)), change)
+
+    def link(self, name: str, path: str) -> None:
+        """Give a file a further name, by its full path. Raises OSError or PowerCut."""
+        file, new = self._find(name), path.removeprefix(f"{self.folder}/")
+        self._check_folder(new)
+        self.act("link")
+
+        def change(names: _Names, folders: set[str]) -> None:
+            names[new] = file
+
+        self._change((_parent(new),), change)
 
     def remove(self, name: str) -> None:
         """Delete a file. Raises OSError if it does not exist."""
@@ -416,10 +416,6 @@ class SimFolder:
         """Return the sorted names of the files in this directory."""
         return self._disk.names(self._name)
 
-    def stamp(self, name: str) -> int:
-        """Return a number that changes when the file is replaced."""
-        return self._disk.stamp(self._path(name))
-
     def exists(self, name: str) -> bool:
         """Return whether this directory has a file with this name."""
         return self._disk.exists(self._path(name))
@@ -427,12 +423,6 @@ class SimFolder:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return self._disk.size(self._path(name))
-
-    def modified_s(self, name: str) -> float:
-        """Return 0: simulated files have no times."""
-        return 0
-
-    placed_s = modified_s
 
     def copy_access(self, model: str, name: str) -> None:
         """Do nothing: simulated files have no owners."""
@@ -452,6 +442,10 @@ class SimFolder:
     def rename(self, old: str, new: str) -> None:
         """Rename a file within this directory."""
         self._disk.rename(self._path(old), self._path(new))
+
+    def link(self, name: str, path: str) -> None:
+        """Give a file of this directory a further name, by its full path."""
+        self._disk.link(self._path(name), path)
 
     def remove(self, name: str) -> None:
         """Delete a file from this directory."""

@@ -145,10 +145,6 @@ class Directory:
         except FileNotFoundError:
             return []
 
-    def stamp(self, name: str) -> int:
-        """Return the time of a file's last modification, in nanoseconds."""
-        return os.stat(self._path(name)).st_mtime_ns
-
     def exists(self, name: str) -> bool:
         """Return whether a file or directory of that name exists."""
         return os.path.exists(self._path(name))
@@ -156,15 +152,6 @@ class Directory:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return os.stat(self._path(name)).st_size
-
-    def modified_s(self, name: str) -> float:
-        """Return the Unix time at which a file was last written."""
-        return os.stat(self._path(name)).st_mtime
-
-    def placed_s(self, name: str) -> float:
-        """Return the Unix time at which a file was last written, moved or otherwise changed."""
-        status = os.stat(self._path(name))
-        return max(status.st_mtime, status.st_ctime)
 
     def copy_access(self, model: str, name: str) -> None:
         """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
@@ -188,6 +175,10 @@ class Directory:
         """Rename a file, atomically replacing any file named ``new``, whose access it gets."""
         self.copy_access(new, old)
         files.rename(self._path(old), self._path(new))
+
+    def link(self, name: str, path: str) -> None:
+        """Create a hard link to a file."""
+        os.link(self._path(name), path)
 
     def remove(self, name: str) -> None:
         """Delete a file."""

@@ -88,6 +88,7 @@ class ProcessHost(Host):
         self.clock_name = time.get_clock_info("perf_counter").implementation
         self.multiplexing_api = usage.multiplexing_api()
         self.process_id = os.getpid()
+        self.boot_id = usage.boot_id()
         self.supervised = supervised
         self.executable = os.path.abspath(sys.executable)
         self.memory_total_bytes = usage.total_memory_bytes()

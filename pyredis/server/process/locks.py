@@ -3,9 +3,9 @@
 Each has a lock file beside it, such as ``.dump.rdb.lock``; for a symbolic link, beside its target.
 A server locks what its configuration makes it write, and the rest when a command such as SAVE needs
 it. So servers can share a folder if they have other file names, or no persistence. A lock ends with
-its process; the file may stay.
+its process; after a crash, the file stays.
 
-Differs from Redis, which has no such locks. ``startup-guard no`` ignores those of other servers.
+Differs from Redis, which has no such locks. ``protect-files no`` ignores those of other servers.
 """
 
 import contextlib
@@ -13,7 +13,7 @@ import os
 from typing import TYPE_CHECKING
 
 from pyredis.base.system.files import FileLock, followed
-from pyredis.config.config import ConfigError, encode
+from pyredis.config.config import ConfigError
 from pyredis.persistence.claims import Claims
 
 if TYPE_CHECKING:
@@ -57,10 +57,10 @@ class DataLocks(Claims):
             self._held.pop(path).close()
 
     def finish(self) -> None:
-        """Give up all locks at the exit. Only the AOF's file stays, for ``is_aof_foreign``."""
-        if self._snapshot_lock in self._held:
+        """Give up all locks at the exit, and delete their files."""
+        for path in self._held:
             with contextlib.suppress(OSError):
-                os.unlink(self._snapshot_lock)
+                os.unlink(path)
         self.release()
 
     def release(self) -> None:
@@ -76,27 +76,13 @@ class DataLocks(Claims):
 
     def take_aof(self) -> str:
         """Lock the AOF. Return why this server must not write it, or ""."""
-        if not self._take(self._aof_lock):
-            return self._refusal(self._config.appenddirname, "appenddirname")
-        if lock := self._held.get(self._aof_lock):
-            with contextlib.suppress(OSError):  # ``is_aof_foreign`` can do without
-                lock.write(encode(self._config.dbfilename))
-        return ""
+        if self._take(self._aof_lock):
+            return ""
+        return self._refusal(self._config.appenddirname, "appenddirname")
 
     def is_snapshot_foreign(self) -> bool:
         """Return whether another running server has locked the RDB file."""
         return self._is_locked(self._snapshot_lock)
-
-    def is_aof_foreign(self) -> bool:
-        """Return whether the AOF belongs with another RDB file, or with a running server.
-
-        The lock file has the ``dbfilename`` of the AOF's last writer. If that is ours, only a
-        server that saves nothing may ignore the AOF, whose owner writes the same snapshot.
-        """
-        with contextlib.suppress(OSError), open(self._aof_lock, "rb") as file:
-            if file.read() not in (b"", encode(self._config.dbfilename)):
-                return True
-        return not self._config.save and self._is_locked(self._aof_lock)
 
     def _take(self, path: str) -> bool:
         """Lock a file if possible. Return False if another server's lock stands in the way."""
@@ -104,7 +90,7 @@ class DataLocks(Claims):
             try:
                 self._held[path] = FileLock(path, os.O_RDONLY)
             except BlockingIOError:
-                return not self._config.startup_guard
+                return not self._config.protect_files
             except OSError:
                 pass  # The folder is read-only or has no locks. A save reports its own errors.
         return True

@@ -3,7 +3,7 @@
 Each has the name under which ``pyredis lab lesson pitfall/NAME`` shows it.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from pyredis.replication.guard.guard import EXPLANATIONS
 from pyredis.tools.console import format_size
@@ -34,14 +34,32 @@ def _is_volatile(node: Server) -> bool:
     return node.config.get("appendonly") == "no" and not node.config.get("save")
 
 
+def recoveries(info: Mapping[str, str]) -> list[str]:
+    """Return what a server has done about lost data, or cannot do. Each phrase follows its name."""
+    copies = info.get("kept_copies", "0")
+    phrases = {
+        "has loaded its journal after a crash": "journal" in info.get("loaded_from", ""),
+        f"has taken its data back from {info.get('taken_back_from')}": info.get("taken_back_from"),
+        f"has replaced data, and keeps {copies} of its copies in kept/": copies != "0",
+        "writes no journal until its next save": info.get("journal_status") == "paused",
+    }
+    return [phrase for phrase, applies in phrases.items() if applies]
+
+
 def _persistence(nodes: list[Server]) -> Iterator[Finding]:
     for node in nodes:
         if activity := EXPLANATIONS.get(node.info.get("startup_guard", "")):
             yield warning(
                 f"{node.name} has restarted, and startup-guard {activity}.",
                 "Its replicas do not synchronize meanwhile, and its clients may get LOADING.",
-                "This ends by itself. If a copy has failed, the server's log says why.",
+                "If a copy has failed, the server's log says why.",
                 "empty-restart",
+            )
+        if phrases := recoveries(node.info):
+            yield warning(
+                f"{node.name} {'; it '.join(phrases)}.",
+                "Its data may not be what you expect after a restart.",
+                "Its log has the details, and docs/restart.md the rules.",
             )
     volatile = [node for node in nodes if _is_volatile(node)]
     alone = [node for node in volatile if node.is_primary and not node.number("connected_slaves")]

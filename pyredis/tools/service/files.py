@@ -87,7 +87,6 @@ def node_lines(settings: Settings, primary: str) -> list[str]:
         lines.append(_line("cluster-announce-hostname", settings.name))
     elif settings.sentinels:
         lines.append(_line("replica-announce-ip", settings.host))
-        lines.append("aof-position-enabled yes")
         if primary != settings.name:
             host, port = split_address(primary)
             lines.append(f"replicaof {host} {port}")

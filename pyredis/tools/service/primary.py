@@ -11,12 +11,13 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
-from pyredis.persistence.aof import position
-from pyredis.persistence.aof.manifest import SUFFIX
-from pyredis.persistence.aof.position import Position
+from pyredis.persistence.aof.manifest import SUFFIX, decode
+from pyredis.persistence.labels import position_of
+from pyredis.persistence.position import UNWRITTEN, Position, parse
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
 from pyredis.protocol.client.info import parse_pairs
 from pyredis.replication.copies import wait_limit_ms
+from pyredis.server.process.disk import Directory
 from pyredis.tools.service.settings import (
     GROUP,
     NODE_PORT,
@@ -99,7 +100,7 @@ def ask_replicas(settings: Settings, answers: Sequence[Answer]) -> dict[str, Rep
             state = client.info()
             if state["loading"] == "0":
                 replicas[name] = Replica(
-                    position=position.parse(position.annotation(state.get("aof_position", ""))),
+                    position=parse(state.get("aof_position", "")),
                     uptime_ms=1000 * int(state["uptime_in_seconds"]),
                     has_restarted=state.get("master_link_down_since_seconds") == "-1",
                 )
@@ -174,11 +175,18 @@ def informed_sentinels(
     return [each.sentinel for each in answers if each.down_ms and each.replicas == offsets]
 
 
+def own_position(manifest: Path) -> Position | None:
+    """Return the position of an AOF's writes. A restored base has none, and so always wins."""
+    names = [part.name for part in decode(manifest.read_bytes()).increments]
+    position = position_of(Directory(str(manifest.parent)), names)
+    return None if position == UNWRITTEN else position
+
+
 def wait_for_primary(settings: Settings) -> str:
     """Return the name of the primary, once this node may start. Raises OSError or ManifestError."""
     manifest = next(Path().glob(f"appendonlydir/[!.]*{SUFFIX}"), None)
     has_data = any(Path().glob(f"*/*{SUFFIX}")) or any(Path().glob("*.rdb"))
-    own = position.read(manifest) if manifest else None  # restored data has none, and always wins
+    own = own_position(manifest) if manifest else None
     since_s = None
     while True:
         answers = ask_sentinels(settings)

@@ -19,7 +19,6 @@ Sentinels. ``pyredis.testbed`` runs and observes them, and carries out the actio
     wrapper.py     the main loop that runs a command against it: ``pyredis up -- COMMAND``
     programs.py    redis-server, redis-sentinel and redis-cli for that command
     kept.py        the directory of ``--keep``: its lock, its data and a group's roles
-    snapshots.py   tells the servers' own snapshots in that directory from the user's
     directives.py  reads the user's directives: included files, and relative paths
     options.py     the options that describe a group
     command.py     the command line

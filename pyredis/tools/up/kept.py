@@ -6,7 +6,6 @@ port and size, the name at its Sentinels, and whether it has TLS. The file ``gro
 """
 
 import contextlib
-import itertools
 import re
 import shlex
 import sys
@@ -19,16 +18,13 @@ from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.base.system.text import as_bytes, files_in, is_hidden, read_text
 from pyredis.config.config import Config
 from pyredis.local import NodeSpec
-from pyredis.persistence.aof.manifest import ManifestError, decode
-from pyredis.persistence.newest import Age, snapshot_age
-from pyredis.server.process.disk import Directory
-from pyredis.tools.console import ToolError, chunks, free_path, reason
+from pyredis.persistence.kept import FOLDER as KEPT_FOLDER
+from pyredis.tools.console import ToolError, chunks, reason
 from pyredis.tools.up.directives import Directive, read_file
 from pyredis.tools.up.layout import Layout
 from pyredis.tools.up.options import Description
 
 _LOCK_FILE: Final = ".pyredis-lock"
-_REDUNDANT_FILE: Final = ".pyredis-snapshot"
 _SHAPE_FILE: Final = "group"
 _SENTINEL_SETTINGS: Final = (
     "down-after-milliseconds",
@@ -91,7 +87,7 @@ def resume(folder: Path, group: Description, layout: Layout) -> Layout:
         if group.kind and not shape_in(folder):
             folder.chmod(0o700)  # The nodes' files may have passwords.
             replace_file(folder / _SHAPE_FILE, [f"{group.shape}\n".encode()])
-        nodes = [_resume_node(folder, group, node) for node in layout.nodes]
+        nodes = [_resume_node(folder, group, node, layout) for node in layout.nodes]
         if layout.kind == "cluster" and layout.site:
             for node in nodes:
                 _update_bus_addresses(folder / node.name / "nodes.conf", nodes)
@@ -100,7 +96,7 @@ def resume(folder: Path, group: Description, layout: Layout) -> Layout:
     return layout._replace(nodes=tuple(nodes))
 
 
-def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
+def _resume_node(folder: Path, group: Description, node: NodeSpec, layout: Layout) -> NodeSpec:
     lines = list(node.directives)
     if group.kind:
         folder /= node.name
@@ -110,7 +106,7 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
         lines = _with_sentinel_state(lines, folder / "sentinel.conf", group.name)
     elif group.kind != "raft":
         has_aof = (group.value_of("appendonly") or "yes").lower() == "yes"
-        _prepare_data(folder, group, has_aof=has_aof)
+        _prepare_data(folder, group, needs_aof=has_aof and not layout.is_pyredis)
         if not has_aof and group.value_of("save") is None:
             lines.append(f"save {Config().show('save')}")
         if group.kind == "sentinel":
@@ -121,11 +117,10 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec) -> NodeSpec:
 # The data
 
 
-def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
-    """Make sure that a server will load the data in its directory. Raises ToolError or OSError.
+def _prepare_data(folder: Path, group: Description, *, needs_aof: bool) -> None:
+    """Make sure that a server will find the data in its directory. Raises ToolError or OSError.
 
-    The server may be Redis, which reads either its append-only file (AOF) or its snapshot. If it
-    lacks that one, it starts empty, whatever else the directory has.
+    ``needs_aof`` is for Redis with ``appendonly yes``, which would ignore a snapshot.
     """
 
     def setting(name: str) -> str:
@@ -135,49 +130,24 @@ def _prepare_data(folder: Path, group: Description, *, has_aof: bool) -> None:
     single_aof = folder / setting("appendfilename")  # The server moves it into the AOF's directory.
     manifest = folder / setting("appenddirname") / f"{single_aof.name}.manifest"
     if manifest.exists() or single_aof.exists():
-        aof = manifest.parent if manifest.exists() else single_aof
-        age = _snapshot_age(snapshot, manifest)
-        if not has_aof:
-            if age not in (Age.SAME, Age.NEWER):
-                raise ToolError(
-                    f"With appendonly no, the server would ignore the data in {aof}. "
-                    "Add --appendonly yes. To change to snapshots, then send SAVE, and stop"
-                )
-        elif snapshot.exists() and not _is_redundant(snapshot):
-            if age is Age.NEWER:
-                older = free_path(f"{aof}-old")
-                aof.rename(older)
-                _note(f"{snapshot} is newer than the append-only file, which is now {older}.")
-                _begin_aof(snapshot, single_aof, aof)
-            else:
-                _set_aside(snapshot, aof)
-    elif other := next(folder.glob("*/[!.]*.incr.aof"), None):
+        return
+    if other := next(
+        (each for each in folder.glob("*/[!.]*.incr.aof") if not _is_kept(each)), None
+    ):
         name, *_ = other.name.rsplit(".", 3)
         raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
-    elif not snapshot.exists():
+    if not snapshot.exists():
         for other in files_in(folder, ".rdb"):
             if not other.match("temp-*"):  # A crash leaves such an incomplete file.
                 raise _unread(other, "--dbfilename", other.name)
-    elif has_aof:
-        _begin_aof(snapshot, single_aof, manifest.parent)
+    elif needs_aof:
+        with snapshot.open("rb") as original:  # A single-file AOF may begin with a snapshot.
+            replace_file(single_aof, chunks(original), mode=PRIVATE)
+        _note(f"{snapshot} is copied to {manifest.parent.name}, which gets all further writes.")
 
 
-def _snapshot_age(snapshot: Path, manifest: Path) -> Age:
-    """Compare a snapshot with the AOF of a manifest. If that is damaged, the server reports it."""
-    try:
-        paths = [manifest.with_name(part.name) for part in decode(manifest.read_bytes()).parts]
-        sizes = {f"{path.parent.name}/{path.name}": path.stat().st_size for path in paths}
-    except OSError, ManifestError:
-        return Age.OLDER
-    return snapshot_age(Directory(str(snapshot.parent)), snapshot.name, sizes)
-
-
-def _begin_aof(snapshot: Path, single_aof: Path, aof: Path) -> None:
-    """Copy a snapshot to a single-file AOF, which may begin with one."""
-    with snapshot.open("rb") as original:
-        replace_file(single_aof, chunks(original), mode=PRIVATE)
-    mark_redundant(snapshot)
-    _note(f"{snapshot} is copied to {aof.name}, which gets all further writes.")
+def _is_kept(path: Path) -> bool:
+    return path.parent.name == KEPT_FOLDER
 
 
 def advice_on_damage(folder: Path) -> str:
@@ -186,34 +156,6 @@ def advice_on_damage(folder: Path) -> str:
         f"If a file in {folder} is damaged or missing, copy that directory first. Then examine the "
         "file with pyredis check-aof or pyredis rdb, or give --keep a new directory with a backup."
     )
-
-
-def _set_aside(snapshot: Path, aof: Path) -> None:
-    """Rename a snapshot that the server does not load, since its next save would replace it."""
-    names = (f"{snapshot.stem}-{number}.rdb" for number in itertools.count(1))
-    new = next(path for path in map(snapshot.with_name, names) if not path.exists())
-    snapshot.rename(new)
-    _note(
-        f"the data comes from {aof}. So that no save replaces {snapshot.name}, it is now "
-        f"{new.name}. To load that instead: stop, rename it back, and move {aof.name} "
-        f"out of {aof.parent}."
-    )
-
-
-def mark_redundant(snapshot: Path) -> None:
-    """Record that the AOF has all data of this snapshot. Without a mark, it is only set aside."""
-    with contextlib.suppress(OSError):
-        snapshot.with_name(_REDUNDANT_FILE).write_bytes(_fingerprint(snapshot))
-
-
-def _is_redundant(snapshot: Path) -> bool:
-    mark = snapshot.with_name(_REDUNDANT_FILE)
-    return mark.exists() and mark.read_bytes() == _fingerprint(snapshot)
-
-
-def _fingerprint(path: Path) -> bytes:
-    status = path.stat()
-    return b"%d %d\n" % (status.st_size, status.st_mtime_ns)
 
 
 def _unread(path: Path, *options: str) -> ToolError:

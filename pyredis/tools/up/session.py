@@ -81,7 +81,6 @@ def open_session(plan: Plan) -> Iterator[Session]:
         except OSError as error:
             raise ToolError(f"Cannot prepare {plan.keep or plan.home}: {reason(error)}") from error
         if plan.keep is not None:
-            group.mark_snapshots()
             stack.callback(group.stop)
         try:
             yield session

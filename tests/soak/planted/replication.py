@@ -3,12 +3,15 @@
 from functools import partial
 from unittest.mock import patch
 
-from pyredis.replication.guard.origin import Origin
+from pyredis.persistence.position import UNWRITTEN
 from pyredis.replication.guard.record import RecordFile
+from pyredis.replication.guard.recorder import Recorder
 
 DEFECTS = {
     # A primary does not know of its loss, so it trusts an old snapshot.
     "guard-record": partial(patch.object, RecordFile, "load", lambda file: None),
-    # A replica does not say where its keys are from, so a primary without its folder erases them.
-    "guard-claim": partial(patch.object, Origin, "is_from_primary", lambda _: False),
+    # A replica does not say what it has, so a primary that has lost its data erases it.
+    "guard-claim": partial(
+        patch.object, Recorder, "capabilities", lambda _: [f"position={UNWRITTEN}"]
+    ),
 }

@@ -1,0 +1,56 @@
+"""A full disk: the files that Redis would not have give way to those that it would write."""
+
+import contextlib
+import errno
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final
+
+from pyredis.persistence.kept import remove_all
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Disk, Output
+    from pyredis.engine.engine import LogFn
+
+FULL: Final = (errno.ENOSPC, errno.EDQUOT)
+
+
+class DiskSpace:
+    """Writes to a snapshot or an AOF, and deletes expendable files rather than fail."""
+
+    def __init__(self, log: LogFn) -> None:
+        self._log = log
+        self.sources: list[Callable[[], list[tuple[Disk, list[str]]]]] = []
+        """Each returns groups of files that may be deleted, the least valuable first."""
+
+    def write(self, file: Output, data: bytes, later: Iterable[bytes] = ()) -> None:
+        """Append ``data``. Raises OSError. This may run in a child process.
+
+        On a full disk it also writes ``later``, the rest of the file, because nothing should be
+        deleted for a file that would not fit anyway.
+        """
+        start = file.size
+        try:
+            file.write(data)
+        except OSError as error:
+            if error.errno not in FULL or not self._free_and_write(file, start, data, later):
+                raise
+
+    def _free_and_write(
+        self, file: Output, start: int, data: bytes, later: Iterable[bytes]
+    ) -> bool:
+        groups = [each for source in self.sources for each in source() if _size(*each)]
+        size_max = file.size - start + sum(_size(*each) for each in groups)
+        wanted, chunks = bytearray(data), iter(later)
+        while len(wanted) <= size_max and (chunk := next(chunks, None)) is not None:
+            wanted += chunk
+        for disk, names in groups if len(wanted) <= size_max else ():
+            self._log("warning", f"The disk is full. Deleting {names[0]} in {disk.folder}.")
+            remove_all(disk, names)
+            with contextlib.suppress(OSError):
+                file.write(bytes(wanted[file.size - start :]))
+                return True
+        return False
+
+
+def _size(disk: Disk, names: list[str]) -> int:
+    return sum(disk.size(name) for name in names if disk.exists(name))

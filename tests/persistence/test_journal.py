@@ -1,0 +1,201 @@
+"""The journal: a crash loses nothing, and what an operator does to the snapshot stands."""
+
+import errno
+import random
+
+import pytest
+
+from pyredis.server.inmemory.disk import PowerCut, SimDisk
+from tests.support.simlog import digest, info
+from tests.support.simserver import SimServer
+
+JOURNAL = "dump.rdb.journal"
+DEFAULTS = {"appendonly": "no", "save": "3600 1"}
+
+
+def start(before=None, **settings):
+    """Return a new server; with ``before``, on its disk, after killing it."""
+    if before is None:
+        return SimServer(SimDisk(), **DEFAULTS | settings)
+    before.disk.kill()
+    server = SimServer(before.disk, before.clock, **DEFAULTS | settings)
+    server.engine.rng.seed(server.disk.lives)
+    return server
+
+
+def saved_and_changed(**settings):
+    server = start(**settings)
+    server.feed(("SET", "a", "saved"), ("SAVE",), ("SET", "a", "later"))
+    return server
+
+
+def finish_child(server):
+    server.children.finish()
+    server.tick()
+
+
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_a_crash_loses_no_write(has_snapshot):
+    server = saved_and_changed() if has_snapshot else start()
+    server.feed(("SELECT", 2), ("RPUSH", "list", 1, 2), ("SET", "t", 1, "EX", 100))
+    for _ in range(2):
+        server("INCR", "n")
+        before, server = digest(server), start(server)
+        assert digest(server) == before
+    assert info(server, "loaded_from") == ("snapshot+journal" if has_snapshot else "journal")
+
+
+@pytest.mark.parametrize(("word", "value"), [("SAVE", b"later"), ("NOSAVE", b"saved")])
+def test_an_orderly_stop_leaves_what_redis_leaves(word, value):
+    server = saved_and_changed()
+    server.client.send("SHUTDOWN", word)
+    assert list(server.disk.files()) == ["dump.rdb"]
+    assert start(server)("GET", "a") == value
+
+
+def test_a_forced_stop_after_a_failed_save_leaves_the_journal():
+    server = saved_and_changed()
+    server.disk.faults["rename"] = errno.EIO
+    server.client.send("SHUTDOWN", "FORCE")
+    server.disk.faults.clear()
+    assert start(server)("GET", "a") == b"later"
+
+
+@pytest.mark.parametrize("setting", [("save", ""), ("journal", "no")])
+def test_switching_it_off_removes_it(setting):
+    server = saved_and_changed()
+    server("CONFIG", "SET", *setting)
+    assert list(server.disk.files()) == ["dump.rdb"]
+
+
+def test_switching_it_on_makes_it_whole_without_touching_the_snapshot():
+    server = saved_and_changed(save="")
+    server("CONFIG", "SET", "save", "3600 1")
+    assert info(server, "journal_status") == "paused"
+    server.tick()
+    finish_child(server)
+    server("SET", "b", 1)
+    assert info(server, "journal_status") == "on"
+    assert start(server, save="")("MGET", "a", "b") == [b"saved", None]
+    assert start(server)("MGET", "a", "b") == [b"later", b"1"]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_it_counts_only_with_its_snapshot_and_is_kept_otherwise(is_deleted):
+    server = saved_and_changed()
+    backup = server.disk.files()["dump.rdb"]
+    server.feed(("SAVE",), ("SET", "b", 1))
+    server.disk.remove("dump.rdb") if is_deleted else server.disk.overwrite("dump.rdb", backup)
+    journal = server.disk.files()[JOURNAL]
+    server = start(server)
+    assert server("MGET", "a", "b") == [None if is_deleted else b"saved", None]
+    ((name,),) = server.node.saver.kept.copies()
+    assert server.disk.files()[f"kept/{name}"] == journal
+
+
+def test_a_key_that_had_expired_at_the_last_start_is_not_changed_by_the_replay():
+    server = start()
+    server("SET", "n", 10, "PX", 100)
+    server.client.send("SHUTDOWN")
+    server.clock.advance(200)
+    server = start(server)
+    server("INCR", "n")
+    assert start(server)("GET", "n") == b"1"
+
+
+def test_nothing_expires_before_the_end_of_the_replay():
+    server = start()
+    server.feed(("SET", "n", 10, "PX", 100), ("SAVE",), ("PERSIST", "n"))
+    server.clock.advance(200)
+    assert start(server)("GET", "n") == b"10"
+
+
+@pytest.mark.parametrize("damage", [b"*3\r\n$3\r\nSE", bytes(9), b"*1\r\n$4\r\nWHAT\r\n"])
+def test_damage_refuses_no_start_and_hides_no_later_write(damage):
+    server = saved_and_changed()
+    server.disk.overwrite(JOURNAL, server.disk.files()[JOURNAL] + damage)
+    server = start(server)
+    server("SET", "b", 1)
+    assert info(server, "kept_copies") == "1"
+    assert start(server)("MGET", "a", "b") == [b"later", b"1"]
+
+
+@pytest.mark.parametrize("action", ["write", "sync"])
+@pytest.mark.parametrize("appendfsync", ["everysec", "always"])
+def test_a_disk_error_refuses_no_write_and_the_next_save_ends_the_pause(action, appendfsync):
+    server = start(appendfsync=appendfsync)
+    server.disk.faults[action] = errno.EIO
+    for _ in range(3):
+        assert isinstance(server("INCR", "n"), int)
+        server.tick(1000)
+        server.disk.finish_syncs()
+    assert (info(server, "journal_status"), server.engine.exit_status) == ("paused", None)
+    server.disk.faults.clear()
+    server.feed(("SAVE",), ("INCR", "n"))
+    assert start(server)("GET", "n") == b"4"
+
+
+def test_a_read_only_folder_refuses_no_start():
+    server = saved_and_changed()
+    server.disk.faults = dict.fromkeys(("create", "append", "remove", "rename"), errno.EROFS)
+    assert start(server)("GET", "a") == b"later"
+
+
+def test_it_is_rewritten_at_the_limits_of_an_aof_and_nosave_still_returns_to_the_snapshot():
+    server = saved_and_changed(auto_aof_rewrite_min_size=2000)
+    for _ in range(3):
+        server.feed(*[("INCR", "n")] * 200)
+        server.tick()
+        finish_child(server)
+        assert sum(map(len, server.disk.files().values())) < 2000
+    server = start(server)
+    assert server("MGET", "a", "n") == [b"later", b"600"]
+    server.client.send("SHUTDOWN", "NOSAVE")
+    assert start(server)("MGET", "a", "n") == [b"saved", None]
+
+
+@pytest.mark.parametrize("command", ["BGSAVE", "BGREWRITEAOF"])
+def test_its_rewrite_delays_no_other_child(command):
+    server = start(auto_aof_rewrite_min_size=1)
+    server("SET", "a", 1)
+    server.tick()
+    assert server.children.at_work
+    assert server(command).endswith(b"started")
+
+
+def test_the_first_save_after_a_recovery_keeps_the_snapshot_before_it():
+    server = saved_and_changed()
+    snapshot = server.disk.files()["dump.rdb"]
+    server = start(server)
+    server.feed(("SAVE",), ("SAVE",))
+    assert server.disk.files()["kept/previous-dump.rdb"] == snapshot
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_a_crash_at_any_disk_operation_loses_no_acknowledged_write(seed):
+    steps = ["SAVE", "BGSAVE", "end", "tick", "FLUSHDB", "restart"]
+    plan = random.Random(seed).choices(steps, k=12)
+    for count in range(10_000):
+        server, acknowledged = start(auto_aof_rewrite_min_size=100, appendfsync="always"), 0
+        server.disk.cut_in = count
+        try:
+            for step in plan:
+                acknowledged = server("INCR", "n")
+                if step == "end":
+                    finish_child(server)
+                elif step == "tick":
+                    server.tick()
+                elif step == "restart":
+                    left = server.disk.cut_in
+                    server.disk.kill()
+                    server.disk.cut_in = left
+                    server = SimServer(server.disk, **DEFAULTS, appendfsync="always")
+                    server.engine.rng.seed(acknowledged)
+                else:
+                    server.feed(("SELECT", 1), (step,), ("SELECT", 0))
+        except PowerCut:
+            server.disk.power_cut(random.Random(count)) if count % 2 else None
+            assert int(start(server)("GET", "n") or 0) - acknowledged in (0, 1)
+        else:
+            assert count > len(plan)
+            break
