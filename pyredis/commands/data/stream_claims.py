@@ -310,10 +310,10 @@ def xclaim(
             delivered = nack.delivered if options.just_id else saturating_increment(nack.delivered)
         claim.take(entry_id, nack, options.time_ms, delivered, written)
         claimed.append(claim.reply_for(entry_id, only_id=options.just_id))
-    claim.finish()
     if position_changed and not claim.is_propagated:
         ctx.db.changed_silently(key)
         propagate_group_position(ctx, key, name, stream, group)
+    claim.finish()
     return claimed
 
 
