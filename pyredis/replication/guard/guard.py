@@ -132,7 +132,8 @@ class StartupGuard:
         for action in actions:
             replica = self._unanswered.pop(action.replica)
             if isinstance(action, machine.Copy):
-                self.take_back.begin(replica, action.offer.position)
+                has_writes = self._machine.has_writes
+                self.take_back.begin(replica, action.offer.position, undoes_writes=has_writes)
             elif isinstance(action, machine.Refuse):
                 replica.answer_later(self._engine, b"-%b" % self._refusal("NOMASTERLINK").text)
 
@@ -153,7 +154,7 @@ class StartupGuard:
 
     def _on_taken_back(self) -> None:
         engine = self._engine
-        has_writes = engine.ks.dirty != self._dirty
+        has_writes = self._machine.has_writes
         # WAIT must not confirm a discarded write, nor BLPOP wait for a list that is back.
         for session in list(engine.sessions.values()):
             is_blocked = session.blocked is not None and not session.postponed

@@ -120,7 +120,7 @@ class Guard:
         self._copy_timeout_ms = copy_timeout_ms
         self._started_ms = 0
         self._is_new = False  # an offer outweighs the writes of clients
-        self._has_writes = False
+        self.has_writes = False
         self._has_served = False  # a replica may have confirmed those writes
         self._awaited: set[str] | None = None  # the replicas that have yet to ask; None if unknown
         self._best: Copy | None = None
@@ -153,7 +153,7 @@ class Guard:
             case CopyEnded() if self.state is State.COPYING:
                 self._on_copy_ended(now_ms, ok=event.ok)
             case Wrote() if self.state in SERVING:
-                self._has_writes = True
+                self.has_writes = True
                 self._close_if_too_late()
             case Overruled():
                 best, self._best = self._best, None
@@ -209,7 +209,7 @@ class Guard:
 
     def _on_copy_ended(self, now_ms: int, *, ok: bool) -> None:
         if ok:  # A later replica may have still more.
-            self._is_new = self._has_writes = False
+            self._is_new = self.has_writes = False
             self._enter(State.WATCHING)
         else:
             self._enter(State.HOLDING, now_ms + WAIT_MS)
@@ -223,7 +223,7 @@ class Guard:
         self._close_if_too_late()
 
     def _close_if_too_late(self) -> None:
-        if self._has_writes and (self._has_served or not self._is_new):
+        if self.has_writes and (self._has_served or not self._is_new):
             self._enter(State.CLOSED)
 
     def _enter(self, state: State, deadline_ms: int = NEVER) -> None:

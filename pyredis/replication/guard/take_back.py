@@ -44,9 +44,10 @@ class TakeBack:
         self._loading: Loading | None = None
         self.source: AttachedReplica | None = None  # None unless a copy is in progress
         self.position = UNWRITTEN  # of the source's data
+        self._undoes_writes = False  # of clients
         self.taken_from = ""  # the source of the last copy that has succeeded
 
-    def begin(self, replica: AttachedReplica, position: Position) -> None:
+    def begin(self, replica: AttachedReplica, position: Position, *, undoes_writes: bool) -> None:
         """Start to copy a replica, and answer its PSYNC."""
         replication, engine = self._replication, self._engine
         engine.log(
@@ -55,6 +56,7 @@ class TakeBack:
             "To discard that data instead, start this node with startup-guard no.",
         )
         self.source, self.position, self._loading = replica, position, Loading(self._loader)
+        self._undoes_writes = undoes_writes
         if self._is_sent_by(replica.session):
             replica.answer_later(engine, b"+" + REQUEST)
         else:
@@ -104,8 +106,8 @@ class TakeBack:
         """Replace our data, and continue the history of the snapshot. Raises LoadError."""
         replication, files = self._replication, self._loader.files
         assert self.source is not None
-        if loading.done and self._loader.position == UNWRITTEN and not self.taken_from:
-            files.keep_data(self.position)  # Only then can clients have written.
+        if loading.done and self._undoes_writes:
+            files.keep_data(self.position)
         dataset = self._loader.install_dataset(loading)
         files.is_beyond_snapshot = True
         self.taken_from = self.source.name
