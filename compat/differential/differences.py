@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from compat.differential import vectorsets
-from compat.differential.undefined import name
+from compat.differential.undefined import name, same
 from compat.environments import reference_release
 from compat.replies import is_error, items
 from compat.specs import docs_facts, info_facts
@@ -21,6 +21,7 @@ from pyredis.data.datatypes.registry import type_of
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.stream_groups import UNKNOWN
 from pyredis.data.structures.streams import Stream
+from pyredis.protocol.doubles import format_double
 
 
 @dataclass(frozen=True)
@@ -321,11 +322,10 @@ def _spec(argv: list[bytes], expected: Any, got: Any) -> bool:
 def _has_longer_scores(argv: list[bytes], expected: Any, got: Any) -> bool:
     if name(argv) != b"ZSCAN" or is_error(expected) or is_error(got):
         return False
-    theirs, ours = (
-        {member: float(score) for member, score in itertools.batched(page, 2, strict=True)}
-        for _, page in (expected, got)
-    )
-    return theirs == ours
+    cursor, page = expected
+    shortened = list(page)
+    shortened[1::2] = [format_double(float(score)) for score in page[1::2]]
+    return same(argv, [cursor, shortened], got)
 
 
 def _has_fewer_positions(argv: list[bytes], expected: Any, got: Any) -> bool:

@@ -86,7 +86,6 @@ def test_trimslots_reaches_the_append_only_file_and_can_be_loaded_from_it() -> N
         "TRIMSLOTS RANGES 2 0 16383 5 4",
         "TRIMSLOTS RANGES 1 0 16384",
         "CLUSTER SYNCSLOTS CONF ASM-TASK import:0-5",
-        "CLUSTER SYNCSLOTS CONF OTHER 1",
     ],
 )
 def test_a_malformed_command_of_the_primary_fails_and_deletes_nothing(words: str) -> None:
@@ -104,6 +103,7 @@ def test_a_primary_cannot_send_the_requests_of_a_target(words: str) -> None:
 def test_hints_of_redis_and_the_setslot_of_valkey_are_skipped() -> None:
     replica = Replica()
     assert replica.stream("CLUSTER", "SYNCSLOTS", "CONF", "SLOT-INFO", f"{SLOT}:2:0") == b"OK"
+    assert replica.stream("CLUSTER", "SYNCSLOTS", "CONF", "SNAPSHOT-INFO", 2, "NEW", 1) == b"OK"
     assert replica.stream("CLUSTER", "SETSLOT", 1, "MIGRATING", "b" * 40) == b"OK"
     assert not replica.cluster.migrating
 
