@@ -87,6 +87,9 @@ def test_tls_auth_clients_controls_client_certificates(
         assert node.tls_client(trusting)("PING") == b"PONG"
         assert client("PING") == b"PONG"
         # An unsupported setting is rejected, not ignored.
+        assert b"Unable to update TLS" in plain("CONFIG", "SET", "tls-groups", "unknown")
+        is_set = plain("CONFIG", "SET", "tls-groups", "X25519") == b"OK"
+        assert is_set == hasattr(known, "set_groups")
         if not hasattr(known, "set_ciphersuites"):
             refused = plain("CONFIG", "SET", "tls-ciphersuites", "TLS_AES_128_GCM_SHA256")
             assert b"Unable to update TLS configuration" in refused
