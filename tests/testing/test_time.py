@@ -85,7 +85,7 @@ def test_a_visit_to_the_future_without_a_command_expires_nothing() -> None:
 
 @pytest.mark.parametrize("seconds", [0.9, 3600])
 def test_a_jump_right_after_a_reply_or_a_disconnection_is_not_seen(seconds: float) -> None:
-    with Server() as server, time_machine.travel(START, tick=False):
+    with time_machine.travel(START, tick=False), Server() as server:
         client, other = server.client(), server.client()
         other.ping()
         client.set("key", 1, px=800)
