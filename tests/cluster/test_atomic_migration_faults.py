@@ -18,13 +18,28 @@ def test_a_target_that_has_restarted_empty_imports_only_after_its_data_is_back()
     shards.refusing.add(shards.target.name)
     shards.target.boot()
     shards.move()
-    shards.wait(3000)
+    shards.wait(2000)
     assert not shards.target.stored
     shards.refusing.clear()
     shards.wait(3000)
     assert (shards.target.state, shards.source.stored) == ("canceled", names)
     shards.move()
     assert (shards.target.state, shards.target.stored) == ("completed", names)
+
+
+@pytest.mark.parametrize("absence_ms", [2900, 3000, 3900, 4000])
+def test_a_replica_that_returns_during_an_import_undoes_no_imported_key(absence_ms: int) -> None:
+    shards = Shards(replicas=True)
+    names = shards.fill()
+    shards.target("FUNCTION", "LOAD", LIBRARY)
+    shards.target.kill()
+    shards.refusing.add(shards.target.name)
+    shards.target.boot()
+    shards.move()
+    shards.wait(absence_ms)
+    shards.refusing.clear()
+    shards.wait(4000)
+    assert shards.source.stored | shards.target.stored == names
 
 
 def test_a_source_that_has_restarted_empty_waits_for_its_guarded_replica() -> None:

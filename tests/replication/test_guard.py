@@ -258,6 +258,17 @@ def test_expired_keys_are_deleted_in_their_own_database() -> None:
     assert replica.digest() == primary.digest()
 
 
+def test_a_key_that_expires_during_the_wait_is_no_write() -> None:
+    group, primary, _ = group_of(1)
+    primary.client.pipeline("SET brief 1 PX 500", "HSETEX h PX 500 FIELDS 1 f 1", "SAVE", "SET k 1")
+    group.refusing.add(primary.name)
+    crash(primary)
+    group.wait(2000)
+    group.refusing.clear()
+    group.wait_for_links(RECOVERY_MS)
+    assert primary("KEYS", "*") == [b"k"]
+
+
 def test_a_long_save_of_the_replica_yields_to_the_copy() -> None:
     group, primary, (replica,) = group_of(1, save="1 1")
     replica.children.auto = False

@@ -36,29 +36,30 @@ class PositionNotes:
         self.has_stream: Callable[[], bool] = lambda: False
         self.is_behind = False  # there are commands after the last annotation
         self._history = ""  # the ID in the last annotation of this file
+        self._is_private = False  # no replica has had any of that history since
 
     def begin_file(self) -> None:
         """Let the next annotation have the whole position."""
-        self._history, self.is_behind = "", False
+        self._history, self._is_private, self.is_behind = "", False, False
 
     def append(self, buffer: list[bytes], *, is_fresh: bool, is_copied: bool = False) -> None:
         """Add annotations to the write buffer, if one is due or the data is being copied.
 
         ``is_fresh`` says that no part of the buffer is in the file, as after a failed write.
         """
-        if not self.is_behind or (position := self.source()) is None:
+        has_stream = self.has_stream()
+        is_due = has_stream or is_copied or not self._is_private
+        if not (is_due and self.is_behind) or (position := self.source()) is None:
             return
         if position.history != self._history:
-            if self.has_stream() and is_fresh:
+            if has_stream and is_fresh:
                 # If a power cut tears this batch, what is left must count in the new history.
                 start = position.forks[0][1] if position.forks else 0
                 buffer.insert(0, annotation(position._replace(offset=start)))
             buffer.append(annotation(position))
-        elif is_copied or self.has_stream():
-            buffer.append(b"#AT:%d\r\n" % position.offset)
         else:
-            return
-        self._history, self.is_behind = position.history, False
+            buffer.append(b"#AT:%d\r\n" % position.offset)
+        self._history, self._is_private, self.is_behind = position.history, not has_stream, False
 
 
 def annotation(position: Position) -> bytes:

@@ -179,8 +179,11 @@ class Journal:
 
     def flush(self) -> None:
         """Write the commands so far. Called before their replies are sent."""
-        if self.feed.buffer:
-            self._cron()
+        feed = self.feed
+        if feed.buffer:
+            feed.flush()
+            if feed.error is not None:
+                self._check()
 
     def _cron(self) -> None:
         self.feed.flush()

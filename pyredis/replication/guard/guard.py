@@ -112,20 +112,17 @@ class StartupGuard:
 
     def _cron(self) -> None:
         if self._machine.state is not State.CLOSED:
-            self._catch_up()
+            self._step(Tick())
         self.recorder.update()
-
-    def _catch_up(self) -> None:
-        """Tell the state machine of time and of writes. A script's writes pass no gate."""
-        if self._engine.ks.dirty != self._dirty:
-            self._step(machine.Wrote())
-        self._step(Tick())
 
     def _step(self, event: machine.Event) -> None:
         """Pass an event to the state machine, and carry out its actions."""
-        before = self._machine.state
         if isinstance(event, machine.CopyEnded) and event.ok:
             self._on_taken_back()
+        elif self._engine.ks.dirty != self._dirty:  # Scripts and imports pass no gate.
+            self._dirty = self._engine.ks.dirty
+            self._step(machine.Wrote())
+        before = self._machine.state
         actions = self._machine.step(self._engine.monotonic_ms, event)
         if self._machine.state is not before:
             self._on_state_change()
@@ -193,7 +190,7 @@ class StartupGuard:
         Otherwise it gets another answer, now or later. Raises Error if a tool has to wait.
         """
         if self._machine.state is not State.CLOSED:
-            self._catch_up()
+            self._step(Tick())
         if self._machine.state is State.CLOSED or not replica.port:  # A tool listens on no port.
             if self.withholds_data:
                 raise self._refusal("NOMASTERLINK")

@@ -81,7 +81,7 @@ class CopyEnded(NamedTuple):
 
 
 class Wrote(NamedTuple):
-    """A client has written."""
+    """A client has written, or keys have been imported, which can happen in any state."""
 
 
 class Overruled(NamedTuple):
@@ -152,13 +152,11 @@ class Guard:
                 self.deadline_ms = now_ms + self._copy_timeout_ms
             case CopyEnded() if self.state is State.COPYING:
                 self._on_copy_ended(now_ms, ok=event.ok)
-            case Wrote() if self.state in SERVING:
+            case Wrote():
                 self.has_writes = True
-                self._close_if_too_late()
+                return self._close() if self._is_too_late() else []
             case Overruled():
-                best, self._best = self._best, None
-                self._enter(State.CLOSED)
-                return [] if best is None else [Refuse(best.replica)]
+                return self._close()
         return []
 
     def _on_asked(self, now_ms: int, asked: Asked) -> list[Action]:
@@ -178,7 +176,8 @@ class Guard:
             self._enter(State.DOUBTING, self._started_ms + DOUBT_MS)
             return [Refuse(asked.replica)]
         self._has_served = True
-        self._close_if_too_late()
+        if self._is_too_late():
+            self._close()
         return [Serve(asked.replica)]
 
     def _hear(self, now_ms: int, asked: Asked) -> list[Action]:
@@ -216,15 +215,21 @@ class Guard:
 
     def _serve_clients(self, now_ms: int) -> None:
         self._is_new = self._is_new and now_ms < self._started_ms + NEW_MS
-        if self._is_new:
+        if self._is_too_late():
+            self._close()
+        elif self._is_new:
             self._enter(State.NEW, self._started_ms + NEW_MS)
         else:
             self._enter(State.WATCHING)
-        self._close_if_too_late()
 
-    def _close_if_too_late(self) -> None:
-        if self.has_writes and (self._has_served or not self._is_new):
-            self._enter(State.CLOSED)
+    def _is_too_late(self) -> bool:
+        """Return whether a copy would undo writes that must stand."""
+        return self.has_writes and (self._has_served or not self._is_new)
+
+    def _close(self) -> list[Action]:
+        best, self._best = self._best, None
+        self._enter(State.CLOSED)
+        return [] if best is None else [Refuse(best.replica)]
 
     def _enter(self, state: State, deadline_ms: int = NEVER) -> None:
         assert state in (*TRANSITIONS[self.state], self.state, State.CLOSED), (self.state, state)

@@ -89,7 +89,9 @@ class TakeBack:
                     loading.feed(effect.data)
                     self._report(Progress())
                 case SnapshotEnd():
-                    self._install(loading)
+                    self._report(Progress())  # upon which a write in the meantime ends the copy
+                    if self.source is not None:
+                        self._install(loading)
                 case Continue():
                     self._fail("it has sent no snapshot")
                 case Failed():
