@@ -9,7 +9,10 @@ from tests.support import ROOT
 
 def test_nothing_advises_installing_by_the_name_of_the_project() -> None:
     """That name is not registered, so anybody could publish a package under it."""
-    advice = re.compile(rb"pyredis-server\[|install [-\w ]*?['\"]?pyredis(-server)?['\"`\n]")
+    # With "@ URL", an installer does not ask an index.
+    advice = re.compile(
+        rb"pyredis-server\[(?!\w+\] @ )|install [-\w ]*?['\"]?pyredis(-server)?['\"`\n]"
+    )
     folders = ("pyredis", "sentinel", "cluster", "docs", "deploy", "examples")
     paths = [path for folder in folders for path in (ROOT / folder).rglob("*.[pm][yd]")]
     paths += [*ROOT.glob("*.md"), ROOT / "pyproject.toml"]

@@ -506,7 +506,8 @@ class Backend:
             return [""]
         for _ in range(_SLICES):
             yield from self._call("", _TIMEOUTS_MAX, self._client.nodes_manager.initialize)
-            nodes, reached, needed = self.primaries(), set(), set()
+            nodes = self.primaries()
+            reached, needed = set(), set()
             for node in nodes:
                 table = yield from self._ask(node, "CLUSTER", "NODES")
                 for own_id, _, flags, *rest in map(bytes.split, table.strip().splitlines()):

@@ -43,7 +43,9 @@ def now() -> float:
     global skipped, rewound, _last
     with _lock:
         # Two readings around the wall clock's, so that a pause of this thread is not a jump.
-        before, wall, after = _real(), _wall(), _real()
+        before = _real()
+        wall = _wall()
+        after = _real()
         passed, step = after - _last[0], wall - _last[1]
         _last = before, wall
         if step > passed + _NOISE:

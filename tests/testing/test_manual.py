@@ -1,6 +1,7 @@
 """The manual's examples of tests pass as they are printed, each framework in its own pytest."""
 
 import re
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -56,3 +57,15 @@ def test_example_of_a_framework(run_pytest: RunPytest, framework: str, tmp_path:
     configuration = re.findall(r"(?ms)^```toml\n(.*?)^```", TEXTS[framework])
     (tmp_path / "pyproject.toml").write_text("".join(configuration))
     assert_all_pass(run_pytest, SECTIONS[framework], "-W", "default")  # their warnings are not ours
+
+
+def test_the_declaration_of_a_dependency_names_the_project_and_its_extras() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    (block,) = re.findall(
+        r"(?ms)^```toml\n(.*?)^```", (ROOT / "docs/platforms.md").read_text("utf-8")
+    )
+    declared = tomllib.loads(block)
+    for line in (declared["project"]["dependencies"][0], declared["dependency-groups"]["test"][0]):
+        name, extra = re.findall(r"^(.+)\[(.+)\] @ ", line)[0]
+        assert name == project["name"]
+        assert extra in project["optional-dependencies"]
