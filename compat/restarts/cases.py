@@ -52,6 +52,12 @@ CASES = (
         f"{_MISTAKE}kill a; remove a dump.rdb.journal*; start a; look a",
         "old=1000",
     ),
+    Case(
+        "snapshot-restored-after-nosave",
+        GROUPS,
+        f"{_MISTAKE}nosave a; restore a dump.rdb; start a; look a",
+        "old=1000",
+    ),
     Case("snapshot-restored", DEPLOYMENTS, f"{_MISTAKE}{_RESTORE}look a", "old=1000"),
     Case(
         "running-folder-restored",
@@ -122,15 +128,15 @@ CASES = (
     Case(
         "stale-aof-of-redis",
         PAIR,
-        "start a aof redis; add a old 100; stop a; start a redis; add a new 100; stop a; backup a; "
-        "remove a *; restore a *; start a; look a",
+        "start a aof redis; add a old 100; stop a; start a redis; add a new 100; stop a; "
+        "touch a appendonlydir/*; start a; look a",
         "new=100 old=100",
     ),
     Case(
         "refused-start",
         PAIR,
-        "start a aof; add a old 100; on a SAVE; backup a; add a new 100; stop a; damage a old 10; "
-        "restore a dump.rdb; refuse a aof; remove a appendonlydir; start a; look a",
+        "alone c; add c old 100; stop c; backup c; start a aof; add a new 100; stop a; "
+        "damage a new 10; restore a dump.rdb; refuse a aof; remove a appendonlydir; start a; look a",
         "unchanged, old=100",
     ),
     Case(

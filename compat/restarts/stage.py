@@ -5,6 +5,7 @@ alone, so a restart forgets a failover, as under Compose. In a cluster they are 
 """
 
 import contextlib
+import os
 import random
 import re
 import shutil
@@ -301,6 +302,11 @@ class Stage:
     def remove(self, name: str, pattern: str) -> None:
         """Delete files and folders."""
         subprocess.run(["rm", "-rf", "--", *self._folders[name].glob(pattern)], check=True)
+
+    def touch(self, name: str, pattern: str) -> None:
+        """Make files the newest ones, as ``cp -r`` may."""
+        for path in self._folders[name].glob(pattern):
+            os.utime(path, (time.time() + 1,) * 2)
 
     def fill(self, name: str) -> None:
         """Use up the disk."""
