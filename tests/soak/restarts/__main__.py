@@ -14,9 +14,10 @@ from compat.restarts.disks import hide_mounts
 from pyredis import local
 from pyredis.lab.simulator import reduced_gc
 from pyredis.tools.lab.arguments import seed_range
+from tests.soak.planted.restarts import DEFECTS
 from tests.soak.restarts.processes import Processes
 from tests.soak.restarts.rules import Excuse
-from tests.soak.restarts.search import MakeMachines, Result, run, shrink, with_crashes
+from tests.soak.restarts.search import MakeMachines, Result, find_defect, run, shrink, with_crashes
 from tests.soak.restarts.simulated import Simulated
 from tests.soak.restarts.steps import generate, parse, show
 
@@ -66,6 +67,20 @@ def search(on: str, options: argparse.Namespace) -> bool:
     return not broken
 
 
+def search_defects(seeds: Sequence[int]) -> bool:
+    """Print the sequence that shows each planted defect. Return whether all were found."""
+    missed = 0
+    for name, plant in DEFECTS.items():
+        found = find_defect(plant, seeds)
+        missed += not found
+        how = (
+            f"seed {found.seed}, '{show(found.steps)}': {found.violation}" if found else "NOT FOUND"
+        )
+        print(f"{name}: {how}", flush=True)
+    print(f"{len(DEFECTS)} defects, {missed} not found in {len(seeds)} seeds")
+    return not missed
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit status."""
     parser = argparse.ArgumentParser(PROGRAM, description=__doc__)
@@ -82,12 +97,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument(
         "--shrink", type=int, default=20, metavar="N", help="show the first N simulated failures"
     )
+    parser.add_argument("--planted", action="store_true", help="find defects that are planted")
     options = parser.parse_args(arguments)
     if options.on != ["simulator"]:
         if options.crashes:
             parser.error("--crashes needs the simulator")
         hide_mounts()
     with reduced_gc():
+        if options.planted:
+            return 0 if search_defects(options.seeds) else 1
         passed = [search(on, options) for on in options.on]
     return 0 if all(passed) else 1
 

@@ -272,14 +272,13 @@ class Acts:
         own = server.past
         if part == "folder":
             has_data = any(name.startswith((SNAPSHOT, AOF)) for name in files)
-            server.past = replace(past, is_lost=not has_data, is_copy=bool(past.crashed_on))
+            server.past = replace(past, is_lost=not has_data)
         elif part == "overlay":
             server.past = Past(
                 own.without_promise().unsaved + past.unsaved,
                 own.bases | past.bases,
                 own.crashed_on | past.crashed_on,
                 Gap.BARE if Gap.BARE in (own.gap, past.gap) else own.gap or past.gap,
-                is_copy=bool(past.crashed_on),
             )
         left = {n: d for n, d in server.files.items() if part == "overlay" or not _PARTS[part](n)}
         self._put(server, left | copied, part)
@@ -289,6 +288,8 @@ class Acts:
             server.past = Past(is_lost=True)
         elif part in ("journal", "dumps"):
             server.past = replace(server.past, unsaved=())
+        if server.past.log == ("journal" if part == "dumps" else part):
+            server.past = replace(server.past, crashed_on=frozenset(), gap=None)
         self._put(server, {n: d for n, d in server.files.items() if not _PARTS[part](n)}, part)
 
     def _put(self, server: Server, files: Files, part: str) -> None:

@@ -114,9 +114,7 @@ class Judge:
         if lost and pair.has_lost_writes and "no-guard" not in primary.settings:
             self.excuses[Excuse.LATE_REPLICA] += 1
         for server in (primary, replica):
-            server.past = replace(
-                server.past, gap=None, is_lost=False, has_act=False, is_copy=False
-            )
+            server.past = replace(server.past, gap=None, is_lost=False, has_act=False)
         pair.owed, pair.has_lost_writes = {}, False
         pair.is_in_step = not primary.was_full
 
@@ -136,10 +134,8 @@ class Judge:
             elif not past.has_act:
                 has_returned = data & pair.deleted and data not in pair.owed
                 taken[data] = Excuse.MISSED_DELETION if has_returned else Excuse.NONE
-            elif past.gap is Gap.BARE:
-                taken[data] = Excuse.BARE
-            elif past.is_copy:
-                taken[data] = Excuse.REBOOT
+            else:
+                taken[data] = Excuse.BARE if past.gap is Gap.BARE else Excuse.REBOOT
         primary.outcomes = merged(own, taken)
         primary.snapshots.update(taken)
         is_owed = EMPTY not in offered if past.is_lost else not past.has_act

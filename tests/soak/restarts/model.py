@@ -63,8 +63,8 @@ class Past:
     bases: frozenset[bytes | None] = frozenset()  # the last snapshots that its server knew
     crashed_on: frozenset[tuple[str, int]] = frozenset()  # the machine, and the number of its boot
     gap: Gap | None = None
+    log: str = ""  # "journal" or "aof", if that had every write at the crash
     is_lost: bool = False
-    is_copy: bool = False  # it was restored from a folder that no orderly stop had left
     has_act: bool = False  # an operator has decided on its data, and no replica has followed yet
     is_reset: bool = False  # the snapshot was restored or removed, perhaps without a difference
 
@@ -247,13 +247,14 @@ class Server:
                 earlier = (data for _, data in self.served[self.saved_at :])
                 outcomes = merged(dict.fromkeys(earlier, Excuse.PAUSED), outcomes)
             unsaved += (Unsaved(frozenset(bases), outcomes, self.journal is Journal.YES),)
-        is_complete = self.journal is Journal.YES or self.has_whole_aof
+        log = "journal" if self.journal is Journal.YES else "aof" if self.has_whole_aof else ""
         return replace(
             past,
             unsaved=unsaved,
             bases=frozenset(bases),
             crashed_on=frozenset({(self.name, self.boots)}),
-            gap=past.gap if is_complete else Gap.BARE,
+            gap=past.gap if log else Gap.BARE,
+            log=log if self.served else past.log,
         )
 
     def stopped(self, files: Files, *, is_nosave: bool) -> Past:

@@ -29,7 +29,7 @@ class Excuse(enum.StrEnum):
     NONE = ""
     KILL = "kill -9 undoes nothing, even with the latest snapshot restored"
     POWER_CUT = "a power cut loses what appendfsync allows"
-    REBOOT = "a running server's folder was restored after a reboot"
+    REBOOT = "after a power cut, a replica undoes an act that does not show"
     LOST_FOLDER = "a replica refills a lost folder"
     BARE = "without journal and AOF, a restore can be undone"
     LATE_REPLICA = "a late replica's data is only kept"

@@ -3,8 +3,8 @@
 import itertools
 import random
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, closing
 from typing import NamedTuple
 
 from tests.soak.restarts.acts import Machines
@@ -12,6 +12,8 @@ from tests.soak.restarts.judge import NOT_BY_A_SERVER, Judge
 from tests.soak.restarts.rules import Excuse, ViolationError
 from tests.soak.restarts.simulated import Simulated
 from tests.soak.restarts.steps import SERVERS, Step, generate
+
+_SEEDS_PER_CRASH = 10  # The crash points of one seed take as long as this many sequences.
 
 type MakeMachines = Callable[[int], Machines]
 """Takes a seed."""
@@ -86,6 +88,19 @@ def with_crashes(seed: int) -> Iterator[Result]:
             yield result
             if result.violation:
                 return
+
+
+def find_defect(plant: Callable[[], AbstractContextManager], seeds: Iterable[int]) -> Result | None:
+    """Return the first sequence that fails with a planted defect and passes without it."""
+    for seed in seeds:
+        with plant():
+            results = [run(generate(seed), seed)]
+            if seed % _SEEDS_PER_CRASH == 0:
+                results += with_crashes(seed)
+            failed = next((shrink(each) for each in results if each.violation), None)
+        if failed and not run(failed.steps, seed).violation:
+            return failed
+    return None
 
 
 def shrink(failed: Result, make: MakeMachines = Simulated) -> Result:

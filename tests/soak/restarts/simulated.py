@@ -17,6 +17,8 @@ from tests.soak.restarts.steps import SERVERS
 _REPLY_US = 15 * US_PER_S  # SHUTDOWN can wait ten seconds for a replica.
 _DEFAULTS = {name: Config().show(name) for name in REDIS_VALUES}
 """A node of the lab stands in for Redis, unless it is given these."""
+_QUICK = {"repl-diskless-sync-delay": "0", "repl-timeout": "12"}
+"""A replica waits for ``repl-timeout`` if its primary loses power in the middle of a sync."""
 
 
 class _Node(SimDataNode):
@@ -64,7 +66,7 @@ class Simulated:
 
     def start(self, name: str, directives: dict[str, str]) -> None:
         node = self._nodes[name]
-        lines = {**_DEFAULTS, "repl-diskless-sync-delay": "0", **directives}
+        lines = {**_DEFAULTS, **_QUICK, **directives}
         text = "".join(f"{key} {value or '""'}\n" for key, value in lines.items())
         node.files.install(node.path, encode(text))
         node.boot()
