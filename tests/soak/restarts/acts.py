@@ -165,8 +165,9 @@ class Acts:
             server, "CONFIG", "SET", directive, on if is_on else off, may_fail=server.was_full
         ):
             return
-        server.settings ^= {word}
         is_done = self.machines.is_up(server.name)
+        if is_done or is_on:  # After a crash, an AOF is judged as one that was on.
+            server.settings ^= {word}
         if word == "aof":
             server.aofs.add(server.data)
             server.has_whole_aof = False

@@ -230,7 +230,7 @@ class Server:
         """Return what a log of the writes may hold after a kill, or a power cut at ``cut_s``."""
         unsynced = []
         if cut_s is not None and "always" not in self.settings:
-            pairs = pairwise(self.served[first:])
+            pairs = pairwise([*self.served[first:], (cut_s, EMPTY)])
             unsynced = [data for (_, data), (end_s, _) in pairs if end_s > cut_s - FSYNC_S]
         return merged(dict.fromkeys(unsynced, Excuse.POWER_CUT), self.outcomes)
 

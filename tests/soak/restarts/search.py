@@ -77,17 +77,22 @@ def with_crashes(seed: int) -> Iterator[Result]:
     own = [step for step in steps[: index + 1] if step.verb == "start" and step.server == name]
     again = [own[-1] if own else Step("start", name)]
     middle = again if rng.random() < 0.7 else []
+    crashing = [Step("crash", name), steps[index], *middle]
+    return crash_points([*steps[:index], *crashing, *steps[index + 1 :], *again], seed)
+
+
+def crash_points(steps: Sequence[Step], seed: int = 1) -> Iterator[Result]:
+    """Run a sequence with a step like ``crash a``, for a kill and a power cut at each operation."""
     for how in ("kill", "cut"):
         for operation in itertools.count():
-            crash = Step("crash", name, (how, str(operation)))
-            result = run(
-                [*steps[:index], crash, steps[index], *middle, *steps[index + 1 :], *again], seed
-            )
-            if not result.crashes and not (result.violation and crash in result.steps[-2:]):
+            words = how, str(operation)
+            result = run([s._replace(words=words) if s.verb == "crash" else s for s in steps], seed)
+            if result.violation:
+                yield result
+                return
+            if not result.crashes:
                 break
             yield result
-            if result.violation:
-                return
 
 
 def find_defect(plant: Callable[[], AbstractContextManager], seeds: Iterable[int]) -> Result | None:

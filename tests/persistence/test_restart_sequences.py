@@ -1,0 +1,88 @@
+"""A sample of the restarts, crashes and restores of ``tests.soak restarts``, in the simulator."""
+
+import pytest
+
+from tests.soak.planted.restarts import DEFECTS
+from tests.soak.restarts.search import Result, crash_points, run, with_crashes
+from tests.soak.restarts.steps import generate, parse, show
+
+SAVED = "start a; write; save a; write; "
+PAIR = "start a; start b; write; "
+
+
+def assert_passes(result: Result) -> None:
+    assert result.violation is None, f"seed {result.seed}: {show(result.steps)}"
+
+
+@pytest.mark.sample(50)
+@pytest.mark.parametrize("seed", range(1, 201))
+def test_a_generated_sequence_breaks_no_rule(seed: int) -> None:
+    assert_passes(run(generate(seed), seed))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(1, 11))
+def test_a_generated_sequence_breaks_no_rule_at_any_crash_point(seed: int) -> None:
+    for result in with_crashes(seed):
+        assert_passes(result)
+
+
+@pytest.mark.sample(3)
+@pytest.mark.parametrize(
+    "text",
+    [
+        f"{SAVED}crash a; bgsave a busy; start a",
+        f"{SAVED}crash a; flush; start a",
+        f"{SAVED}crash a; stop a; start a",
+        f"{SAVED}crash a; nosave a; start a",
+        f"{SAVED}kill a; crash a; start a; start a",
+        f"{SAVED}kill a; crash a; start a aof; start a aof",
+        f"{SAVED}kill a; start a; crash a; save a; start a",
+        f"{SAVED}set a aof; write; crash a; unset a aof; start a aof",
+        "start a rewrites; write; write; write; wait; crash a; write; start a",
+        f"{PAIR}crash a; write; start a",
+        f"{PAIR}away; nosave a; start a; write; crash b; back; stop a; start b",
+        "start a no-journal; start b; write; kill a; crash a; start a; start a",
+    ],
+)
+def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
+    results = list(crash_points(parse(text)))
+    assert results
+    for result in results:
+        assert_passes(result)
+
+
+@pytest.mark.parametrize(
+    ("seed", "text"),
+    [
+        (42, "start a aof; start b; write; stop a; start a aof"),
+        (139, "start a aof; write; fill a; delete newest; nosave a"),
+        (236, "start a aof no-guard; start b; write; kill a; start a"),
+        (247, "start a; write; cut a; start a; cut a; start a"),
+        (540, f"{PAIR}cut a; start a"),
+        (566, f"{PAIR}cut a; remove a journal; start a"),
+    ],
+)
+def test_a_sequence_that_once_failed(seed: int, text: str) -> None:
+    assert_passes(run(parse(text), seed))
+
+
+SHOWN_BY = {
+    "late-journal": "start a; write; write; kill a; start a",
+    "one-part": f"{SAVED}crash a; save a; start a",
+    "any-snapshot": f"{SAVED}backup a; kill a; remove a dumps; start a; write; kill a; "
+    "restore a snapshot; start a",
+    "journal-stays": "start a; write; nosave a; start a",
+    "nothing-kept": f"{PAIR}nosave a; start a",
+    "pings-count": "start a aof; start b; write; stop a; start a aof",
+    "guard-stays-open": "start a no-save; start b; write; away; kill a; start a no-save; write; "
+    "back",
+}
+
+
+@pytest.mark.parametrize("name", DEFECTS)
+def test_the_judge_sees_a_planted_defect(name: str) -> None:
+    steps = parse(SHOWN_BY[name])
+    with DEFECTS[name]():
+        failed = next(each for each in crash_points(steps) if each.violation)
+    assert_passes(run(failed.steps))
