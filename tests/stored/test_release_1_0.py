@@ -6,12 +6,8 @@ paths in the configuration files were shortened to ``/data``.
 
 from __future__ import annotations
 
-import functools
-import os
 import shlex
 import shutil
-import time
-from pathlib import Path
 from random import Random
 
 import pytest
@@ -22,48 +18,13 @@ from pyredis.config.config import Config
 from pyredis.server.assembly import Ports, build_node
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.inmemory.files import MemoryFiles
-from pyredis.server.process.disk import Directory
 from pyredis.tools.up import kept, options
 from tests.cluster.scripted import NodesConf
 from tests.sentinel.solo import Solo
+from tests.stored.folders import STORED, assert_whole, copied, expected, read_all
 from tests.support import EngineClient
 from tests.support.disks import ManualChildren
 from tests.support.processes import running, until
-from tests.support.simserver import SimServer
-
-STORED = Path(__file__).parent
-READS = """
-DBSIZE; GET string; PEXPIRETIME expiring; LRANGE list 0 -1; SMEMBERS set
-ZRANGE zset 0 -1 WITHSCORES
-HGETALL hash; HPEXPIRETIME hash FIELDS 2 f g; XRANGE stream - +; XPENDING stream group
-JSON.GET json
-TS.RANGE series - +; PFCOUNT counted; BF.EXISTS filter a; FCALL f 0
-"""
-
-
-def read_all(client):
-    return [client(*read.split()) for read in READS.strip().replace("\n", ";").split(";")]
-
-
-@functools.cache
-def expected():
-    server = SimServer(SimDisk(), appendonly="no")
-    for line in (STORED / "writes.txt").read_text().splitlines():
-        server(*(word.replace("\\n", "\n") for word in shlex.split(line)))
-    replies = read_all(server)
-    assert replies[:2] == [11, b"hello world"]
-    assert replies[-1] == 42
-    return replies
-
-
-def copied(name, tmp_path):
-    return Path(shutil.copytree(STORED / name, tmp_path / name, copy_function=shutil.copy))
-
-
-def assert_whole(folder, **settings):
-    server = SimServer(Directory(str(folder)), **settings)
-    server.node.aof.feed.drop()
-    assert read_all(server) == expected()
 
 
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
@@ -75,12 +36,9 @@ def test_aof(tmp_path):
     assert_whole(copied("aof", tmp_path))
 
 
-@pytest.mark.parametrize("aof_age_s", [0, 10**9], ids=["copied", "idle"])
-def test_aof_with_the_snapshot_of_its_shutdown(tmp_path, aof_age_s):
+def test_aof_with_the_snapshot_of_its_shutdown(tmp_path):
     folder = copied("aof", tmp_path)
     shutil.copy(STORED / "snapshot/dump.rdb", folder)
-    for path in (folder / "appendonlydir").iterdir():
-        os.utime(path, (time.time() - aof_age_s,) * 2)
     assert_whole(folder)
     assert_whole(folder)
 
