@@ -52,14 +52,7 @@ def _embedded(argv: list[bytes], expected: Any, got: Any) -> bool:
     return name(argv) == b"OBJECT ENCODING" and (expected, got) in (
         (b"raw", b"embstr"),
         (b"quicklist", b"listpack"),
-    )
-
-
-def _template(argv: list[bytes], expected: Any, got: Any) -> bool:
-    return (
-        name(argv) == b"OBJECT ENCODING"
-        and expected in (b"template-listpack", b"template-array")
-        and got in (b"listpack", b"hashtable")
+        *itertools.product((b"template-listpack", b"template-array"), (b"listpack", b"hashtable")),
     )
 
 
@@ -368,16 +361,11 @@ ROWS: Final = (
     ),
     Row(
         ("OBJECT ENCODING",),
-        "encoding of short strings, and of lists that have shrunk",
+        "encoding of short strings, of lists that have shrunk, and of imported hashes",
         "Redis keeps the key and its expiry in one allocation with the value, which leaves less "
-        "room; and it converts a quicklist back only when a single node is left",
+        "room; it converts a quicklist back only when a single node is left; and after HIMPORT it "
+        "shares the names of fields among hashes",
         _embedded,
-    ),
-    Row(
-        ("HIMPORT SET",),
-        "encoding of an imported hash",
-        "Redis shares the names of its fields with other hashes",
-        _template,
     ),
     Row(
         ("COPY",),

@@ -262,7 +262,8 @@ class Generator:
         return [argv]
 
 
-def _is_newer(argument: Argument) -> bool:
+def is_newer(argument: Argument) -> bool:
+    """Return whether an option is too new for the reference."""
     return bool(argument.since) and not reference_release().has(argument.since)
 
 
@@ -298,7 +299,7 @@ class Template:
         self.makers: list[tuple[Maker, bool]] = [
             (self._maker(argument), argument.optional)
             for argument in arguments(spec)
-            if not _is_newer(argument)
+            if not is_newer(argument)
         ]
         self.is_range = self.name in ("ZRANGE", "ZRANGESTORE")
 
@@ -378,7 +379,7 @@ class Template:
     def _once(self, argument: Argument) -> Maker:
         if argument.type == "oneof":
             return _choice(
-                [self._maker(child) for child in argument.children if not _is_newer(child)]
+                [self._maker(child) for child in argument.children if not is_newer(child)]
             )
         if argument.type == "block" and argument.token == "STREAMS":
             return _streams(self._key(), (*IDS, b"$", b">", b">", b">", b"0", b"0"))
@@ -388,7 +389,7 @@ class Template:
             return self._counted(self._once(argument.children[1]))
         if argument.type == "block":
             return _block(
-                [self._maker(child) for child in argument.children if not _is_newer(child)]
+                [self._maker(child) for child in argument.children if not is_newer(child)]
             )
         if argument.type == "pure-token":
             return _token(argument.token.encode() if argument.token else b"")

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from compat.differential.generate import Generator, Template
+from compat.differential.generate import Generator, Template, is_newer
 from compat.differential.sequences import Argv, Step
 from compat.differential.tester import Difference, DifferentialTester
 from compat.differential.values import ALL_KEYS
@@ -46,7 +46,8 @@ def with_options(template: Template, rng: Random) -> Iterator[Argv]:
     """Yield requests with each of the command's options, or an unknown word, at each position."""
     entry = command_table().find(template.words)
     assert entry is not None
-    tokens = sorted(set(own_tokens(arguments(entry.spec))) - {"", "BYPOLYGON"})
+    known = [each for each in arguments(entry.spec) if not is_newer(each)]
+    tokens = sorted(set(own_tokens(known)) - {"", "BYPOLYGON"})
     for word in [*tokens, "UNKNOWN"] if tokens else []:
         if (template.name, word) not in (("HSETEX", "NX"), ("HSETEX", "XX")):  # Valkey's
             argv = template.draw(rng)
