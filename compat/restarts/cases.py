@@ -252,8 +252,7 @@ CASES = (
         PAIR,
         f"{_NO_JOURNAL}add a old 1; on a SAVE; kill a; promote b; drop b old 1; pause b; "
         "launch a no-journal; follow a b; ask a GET old:00000",
-        "LOADING",
-        "v",
+        "v",  # Like any replica, it serves its old data until its first sync.
     ),
     # Failovers
     Case(

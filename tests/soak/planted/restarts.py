@@ -41,5 +41,5 @@ DEFECTS = {
     # A PING advances the position, so a replica seems to have other data.
     "pings-count": partial(patch.object, positions, "end_of_writes", len),
     # A late replica undoes the writes of clients.
-    "guard-stays-open": partial(patch.object, Guard, "_close_if_too_late", lambda _: None),
+    "guard-stays-open": partial(patch.object, Guard, "_is_too_late", lambda _: False),
 }
