@@ -13,6 +13,7 @@ This module uses the attachment points, but acts only on those commands, so it i
 ``ha-extensions`` says.
 """
 
+from enum import Enum, auto
 from functools import partial
 from typing import Final
 
@@ -32,14 +33,32 @@ MARGIN_MS: Final = 1000  # how long our own pause of writes outlasts that timeou
 HELLO_WAIT_MS: Final = 200  # longest wait for the peers to acknowledge the new primary
 
 
+class Handover(Enum):
+    """What the old primary is doing on our behalf.
+
+    IDLE --FAILOVER TO--> REQUESTED --late, or the target is down: FAILOVER ABORT--> ABORTING
+    any state --the handover of a forced failover has failed--> FORCING
+    any state --the primary has finished or refused, or the attempt has ended--> IDLE
+    """
+
+    IDLE = auto()
+    REQUESTED = auto()  # It may be executing our FAILOVER command.
+    ABORTING = auto()  # It may still finish before the abort arrives: only a later INFO can tell.
+    FORCING = auto()  # Only our pause of writes goes on, until the target has been promoted.
+
+    @property
+    def is_under_way(self) -> bool:
+        """Whether the primary may be executing our FAILOVER command."""
+        return self in (Handover.REQUESTED, Handover.ABORTING)
+
+
 class CoordinatedFailover(Extension):
     """The handover of one group's primary, which is paused, and resumed whatever the outcome."""
 
     def __init__(self, group: Group) -> None:
         super().__init__(group)
-        self._is_handing_over = False  # the primary may be executing our FAILOVER command
-        self._is_forcing = False  # the handover has failed, and our pause of writes goes on
-        self._aborted_ms: int | None = None  # when we sent FAILOVER ABORT
+        self._handover = Handover.IDLE
+        self._abort_end_ms = NEVER  # when ABORTING has lasted too long
         self._unaware: set[Peer] = set()  # the peers that have not acknowledged the new primary
 
     @property
@@ -49,13 +68,13 @@ class CoordinatedFailover(Extension):
 
     @property
     def is_eager(self) -> bool:
-        return self.is_running or self._is_forcing
+        return self.is_running or self._handover is Handover.FORCING
 
     def act(self, now_ms: int) -> int:
         group, attempt = self.group, self.group.failover
         if self.is_running and attempt.is_undecided:
             self._advance(now_ms)
-        if self._is_forcing and not attempt.is_undecided:
+        if self._handover is Handover.FORCING and not attempt.is_undecided:
             self._resume(now_ms)  # behind the SLAVEOF of ``early-demotion``
         if not self.is_running:
             return NEVER
@@ -95,7 +114,7 @@ class CoordinatedFailover(Extension):
         group, attempt = self.group, self.group.failover
         if transition is Transition.STARTED:  # ``early-demotion`` comes later, and may add to this
             attempt.is_handover = attempt.mode is Mode.COORDINATED
-        if not attempt.is_handover and not self._is_forcing:
+        if not attempt.is_handover and self._handover is not Handover.FORCING:
             return
         if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
             monitoring.request_info(group, now_ms, group.target)
@@ -112,10 +131,10 @@ class CoordinatedFailover(Extension):
     def _resume(self, now_ms: int) -> None:
         """Lift our pause of the old primary. If it has been replaced, disconnect its clients."""
         group, old = self.group, self.group.failover.old_primary
-        if self._is_handing_over and old is group.primary:
+        if self._handover.is_under_way and old is group.primary:
             old.link.request("FAILOVER", "ABORT")
         is_replaced = old is not group.primary and group.failover.is_handover
-        self._is_handing_over = self._is_forcing = False
+        self._handover = Handover.IDLE
         if old is None or not old.writes_paused:
             return
         if is_replaced:  # Its own FAILOVER command has made it a replica.
@@ -163,8 +182,8 @@ class CoordinatedFailover(Extension):
         pause = "CLIENT", "PAUSE", str(self._timeout_ms + MARGIN_MS), "WRITE"
         handover = "FAILOVER", "TO", host, str(port), "TIMEOUT", str(self._timeout_ms)
         primary.transact(now_ms, pause, handover)
-        primary.writes_paused = self._is_handing_over = True
-        self._aborted_ms = None
+        primary.writes_paused = True
+        self._handover = Handover.REQUESTED
         group.change_state(now_ms, Transition.PROMOTION_SENT)
 
     def _is_complete(self) -> bool:
@@ -179,22 +198,23 @@ class CoordinatedFailover(Extension):
         target = self.group.target
         is_running = not primary.shows_result or primary.report.is_failing_over
         is_late = now_ms >= group.failover.state_ms + self._timeout_ms + MARGIN_MS
-        if error := primary.command_error:
-            self._is_handing_over = False
+        error = primary.command_error
+        if is_running and not error:
+            if self._handover is Handover.REQUESTED and (is_late or target.is_down):
+                self._handover = Handover.ABORTING
+                self._abort_end_ms = now_ms + MARGIN_MS
+                primary.transact(now_ms, ("FAILOVER", "ABORT"))
+            if self._handover is Handover.REQUESTED or now_ms < self._abort_end_ms:
+                return
+        self._handover = Handover.IDLE
+        if error:
             # A FAILOVER that is already running needs the pause, so we must not end it.
             primary.writes_paused = error_texts.FAILOVER_IN_PROGRESS not in error
             self._give_up(now_ms, AbortReason.HANDOVER_REJECTED, f"the primary replied: {error}")
-        elif is_running and self._aborted_ms is None:
-            if is_late or target.is_down:
-                # The handover may finish before the abort arrives: only a later INFO can tell.
-                self._aborted_ms = now_ms
-                primary.transact(now_ms, ("FAILOVER", "ABORT"))
         elif not is_running and target.is_down and group.failover.mode is Mode.COORDINATED:
-            self._is_handing_over = False  # another replica may do better
-            self._resume(now_ms)
+            self._resume(now_ms)  # another replica may do better
             group.change_state(now_ms, Transition.TARGET_LOST)
-        elif not is_running or now_ms >= (self._aborted_ms or 0) + MARGIN_MS:
-            self._is_handing_over = False
+        else:
             cause = "did not catch up, or rejected the primary (check the primary's masterauth)"
             self._give_up(now_ms, AbortReason.HANDOVER_INCOMPLETE, f"{target.name} {cause}")
 
@@ -210,10 +230,10 @@ class CoordinatedFailover(Extension):
             group.abort(now_ms, reason, detail)
             return
         group.shared.log("warning", f"Forcing the failover of '{group.name}': {detail}")
-        if self._is_handing_over:
+        if self._handover.is_under_way:
             group.primary.link.request("FAILOVER", "ABORT")
-        self._is_handing_over = attempt.is_handover = False
-        self._is_forcing = group.primary.writes_paused
+        attempt.is_handover = False
+        self._handover = Handover.FORCING if group.primary.writes_paused else Handover.IDLE
         if attempt.target is not None:
             group.change_state(now_ms, Transition.HANDOVER_FAILED)
 
