@@ -8,7 +8,7 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 
-from pyredis.base.system import NAME, UNAVAILABLE_DIRECTIVES, processes
+from pyredis.base.system import NAME, UNAVAILABLE_DIRECTIVES, linux
 from pyredis.base.system.files import with_slashes
 from pyredis.base.system.shortage import system_failure
 from pyredis.base.system.text import read_utf8
@@ -154,7 +154,9 @@ def serve(
     else:
         log("notice", "Configuration loaded")
     if config.daemonize and supervisor.kind == "no":
-        processes.daemonize()
+        if config.set_proc_title:
+            linux.set_title(PROGRAM)  # The parent stays for a while, and so would its passwords.
+        supervisor.daemonize()
     log.role = program.letter(config)
     process.prepare(config, log)
     start_up_text(program.kind.mode, config, log)

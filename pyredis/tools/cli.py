@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 
 from pyredis.base.printing import escaped
 from pyredis.base.starting import importing
+from pyredis.base.system import linux
 from pyredis.base.system.console import ignore_locale
 from pyredis.base.system.shortage import system_failure
 from pyredis.base.version import VERSION
@@ -70,6 +71,7 @@ COMMANDS: Final = {
     ),
 }
 NAMES: Final = {f"redis-{name}": name for name in ("server", "sentinel", "cli", "check-aof")}
+_TAKE_PASSWORDS: Final = ("cli", "backup", "cluster", "doctor", "service", "why", "up")
 _PRINT_DATA: Final = ("cli", "rdb")
 _READ_IN_CHUNKS: Final = ("cli", "check-aof", "rdb", "backup")
 _OBJECTS_PER_CHUNK: Final = 50_000
@@ -115,6 +117,8 @@ def main(arguments: Sequence[str] | None = None, name: str | None = None) -> int
             print(f"pyredis: unknown command {words[0]!r}\n\n{USAGE}", end="", file=sys.stderr)
             return 2
         title = f"pyredis {words.pop(0)}"
+    if arguments is None and program in _TAKE_PASSWORDS:
+        linux.set_title(title)  # Other users can read a command line.
     if arguments is None and program in _READ_IN_CHUNKS:
         gc.set_threshold(_OBJECTS_PER_CHUNK)
     if arguments is None and program in _PRINT_DATA:

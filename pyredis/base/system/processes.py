@@ -1,10 +1,13 @@
 """Starting, suspending and stopping other processes; detaching and restarting this one."""
 
+import contextlib
 import os
+import select
 import signal
 import sys
+import time
 from collections.abc import Sequence
-from typing import IO, TYPE_CHECKING, Any, NoReturn
+from typing import IO, TYPE_CHECKING, Any, Final, NoReturn
 
 if TYPE_CHECKING:
     from subprocess import Popen
@@ -12,6 +15,8 @@ if TYPE_CHECKING:
 if sys.platform == "win32":
     from pyredis.base.system import win32
     from pyredis.base.system.signals import terminate_event
+
+_STARTED: Final = b"\0"  # what a daemon sends to its parent
 
 
 def spawn(command: Sequence[str], **options: Any) -> Popen[bytes]:
@@ -87,17 +92,59 @@ def start_detached(command: Sequence[str], errors: IO[bytes], **options: Any) ->
     return spawn(command, stderr=errors, **options)
 
 
-def daemonize() -> None:
-    """Detach from the terminal: fork, exit the parent, and start a new session. Unix only."""
+def daemonize(patience_s: float) -> None:
+    """Detach from the terminal: fork, exit the parent, and start a new session. Unix only.
+
+    Until the child calls ``confirm_start``, its standard error is a pipe to the parent. If it exits
+    before that, the parent prints what it has written and fails too. After ``patience_s`` the
+    parent takes the start for a success.
+    """
     if sys.platform != "win32":
-        if os.fork():
-            os._exit(0)
+        report, reporter = os.pipe()
+        if child := os.fork():
+            os.close(reporter)
+            os._exit(_await_start(child, report, patience_s))
         os.setsid()
-        null = os.open(os.devnull, os.O_RDWR)
-        for fd in (0, 1, 2):
-            os.dup2(null, fd)
-        if null > 2:
-            os.close(null)
+        os.dup2(reporter, 2)
+        _silence(0, 1)
+        for fd in (report, reporter):
+            if fd > 2:
+                os.close(fd)
+
+
+def _await_start(child: int, report: int, patience_s: float) -> int:
+    """Return the exit status for the parent of a daemon."""
+    end_s, said = time.monotonic() + patience_s, b""
+    while select.select([report], [], [], max(0, end_s - time.monotonic()))[0]:
+        if not (data := os.read(report, 1 << 16)):
+            with contextlib.suppress(OSError):
+                os.write(2, said)
+            return max(1, os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+        if _STARTED in data:
+            break
+        said += data
+    return 0
+
+
+def tell_parent(text: str) -> None:
+    """In a daemon that is starting, add a line to what its parent prints if the start fails."""
+    with contextlib.suppress(OSError):  # The parent may have lost patience.
+        os.write(2, text.replace("\0", "").encode("utf-8", "backslashreplace") + b"\n")
+
+
+def confirm_start() -> None:
+    """In a daemon, let the parent exit with status 0."""
+    with contextlib.suppress(OSError):
+        os.write(2, _STARTED)
+    _silence(2)
+
+
+def _silence(*fds: int) -> None:
+    null = os.open(os.devnull, os.O_RDWR)
+    for fd in fds:
+        os.dup2(null, fd)
+    if null not in fds:
+        os.close(null)
 
 
 def suspend_self() -> None:

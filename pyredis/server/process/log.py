@@ -40,6 +40,7 @@ class Log:
         self.role = "M"
         self.format: LogFormat = "legacy"
         self.timestamp_format: TimestampFormat = "legacy"
+        self.on_warning: Callable[[str], None] | None = None  # is called whatever the level
         self._syslog: Callable[[LogLevel, str], None] | None = None
 
     def open_syslog(self, ident: str, facility: str) -> None:
@@ -48,6 +49,8 @@ class Log:
 
     def __call__(self, level: LogLevel, text: str) -> None:
         """Write a log line if its level is enabled. Write errors are ignored."""
+        if level == "warning" and self.on_warning is not None:
+            self.on_warning(text.translate(_ESCAPED))
         if LEVELS.index(level) < LEVELS.index(self.level):
             return
         self.raw(self._line(level, text) + "\n")

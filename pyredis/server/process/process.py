@@ -27,6 +27,9 @@ if TYPE_CHECKING:
 _SUPERVISORS: dict[Supervision, str] = {"upstart": "UPSTART_JOB", "systemd": "NOTIFY_SOCKET"}
 """The supported supervisors, each with the environment variable that it sets."""
 
+_DAEMON_PATIENCE_S = 10
+"""How long the command that starts a daemon waits for it to load its data."""
+
 _RESERVED_FDS = 32
 """Descriptors kept for files, listeners and the loop itself."""
 _LINK_FDS = 2048
@@ -95,6 +98,8 @@ class Supervisor:
             found = [each for each, name in _SUPERVISORS.items() if name in os.environ]
             wanted = found[0] if found else "no"
         self.kind: Supervision = wanted
+        self._log = log
+        self._has_waiting_parent = False
         if wanted == "no":
             return
         variable = _SUPERVISORS[wanted]
@@ -111,8 +116,18 @@ class Supervisor:
         else:
             log("notice", "Supervised by upstart, will stop to signal readiness.")
 
+    def daemonize(self) -> None:
+        """Go on as a daemon. If its start is refused, the command prints why, and fails."""
+        processes.daemonize(_DAEMON_PATIENCE_S)
+        self._has_waiting_parent = True
+        self._log.on_warning = processes.tell_parent
+
     def notify_ready(self) -> None:
         """Tell the supervisor that the server is ready to accept connections."""
+        if self._has_waiting_parent:
+            self._has_waiting_parent = False
+            self._log.on_warning = None
+            processes.confirm_start()
         self.notify("STATUS=Ready to accept connections\n")
         self.notify("READY=1\n")
         if self.kind == "upstart":

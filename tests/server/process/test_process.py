@@ -7,7 +7,6 @@ import signal
 import socket
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -295,12 +294,7 @@ def test_daemonize_detaches_the_server(tmp_path: Path) -> None:
         "--pidfile", str(tmp_path / "pid"), "--save", "", "--bind", "127.0.0.1",
     )  # fmt: skip
     assert result.returncode == 0
-    deadline = time.monotonic() + 10
-    while True:
-        with contextlib.suppress(OSError):
-            client = WireClient(port)
-            break
-        assert time.monotonic() < deadline
+    client = WireClient(port)  # The command has waited for the start.
     info = client("INFO", "server")
     pid = int((tmp_path / "pid").read_text())
     assert f"process_id:{pid}\r\n".encode() in info
@@ -308,6 +302,29 @@ def test_daemonize_detaches_the_server(tmp_path: Path) -> None:
     client.send("SHUTDOWN", "NOSAVE")
     with pytest.raises(ConnectionError):
         client.read()
+
+
+@pytest.mark.unix("forks")
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        (["--bind", "127.0.0.1", "--loglevel", "nothing"], "Failed listening on port"),
+        (["--port", "0", "--unixsocket", "s", "--logfile", "log"], "Fatal error loading the DB"),
+        (["--cluster-enabled", "yes"], "invalid line: vars currentEpoch x"),
+    ],
+    ids=["port", "snapshot", "nodes.conf"],
+)
+def test_a_refused_daemon_says_why(tmp_path: Path, options: list[str], reason: str) -> None:
+    (tmp_path / "dump.rdb").write_text("damaged")
+    myself = f"{'a' * 40} :0@0 myself,master - 0 0 0 connected"
+    (tmp_path / "nodes.conf").write_text(f"{myself}\nvars currentEpoch x internalSecret 616263\n")
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        port = str(taken.getsockname()[1])
+        common = "--daemonize", "yes", "--dir", str(tmp_path), "--pidfile", "pid"
+        result = run("--port", port, *common, *options)
+    assert result.returncode == 1
+    assert reason in result.stderr
+    assert "616263" not in result.stderr
 
 
 @pytest.mark.unix("uses a Unix socket")

@@ -1,5 +1,6 @@
 """The process title: template expansion, and the title of a running server."""
 
+import socket
 import subprocess
 import sys
 from pathlib import Path
@@ -51,3 +52,30 @@ def test_the_title_hides_a_password_even_without_an_environment() -> None:
     )
     shown = subprocess.check_output([sys.executable, "-c", code, "secret"], env={})
     assert shown.rstrip(b"\0\n") == b"a title"
+
+
+@pytest.mark.slow
+@pytest.mark.linux("titles are written on Linux only")
+@pytest.mark.parametrize(
+    "words",
+    [
+        "cli -p {port} -a secret PING",
+        "cli -u redis://:secret@127.0.0.1:{port} PING",
+        "cli -p {port} AUTH secret",
+        "backup 127.0.0.1:{port} copy -a secret",
+        "cluster check 127.0.0.1:{port} -a secret",
+        "doctor 127.0.0.1:{port} -a secret",
+        "why 127.0.0.1:{port} -a secret",
+    ],
+)
+def test_a_tool_hides_its_password_before_it_connects(words: str, tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(30)
+        arguments = words.format(port=listener.getsockname()[1]).split()
+        with subprocess.Popen([sys.executable, "-m", "pyredis", *arguments], cwd=tmp_path) as tool:
+            try:
+                with listener.accept()[0]:
+                    shown = Path(f"/proc/{tool.pid}/cmdline").read_bytes()
+            finally:
+                tool.kill()
+    assert shown.rstrip(b"\0") == f"pyredis {arguments[0]}".encode()
