@@ -23,6 +23,7 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
+SECRET_VARIABLE: Final = "internalSecret"
 _ADDRESS: Final = re.compile(r"(.*):(\d{1,5})(?:@(\d{1,5}))?")
 _EPOCH_MAX: Final = EPOCH_END - 1  # the limits of the fields in a packet
 _PORT_MAX: Final = 65535
@@ -53,10 +54,21 @@ def write(cluster: Cluster) -> str:
     lines.append(
         f"vars currentEpoch {cluster.current_epoch} lastVoteEpoch {cluster.last_vote_epoch}"
     )
-    if cluster.transit_slots:
-        # This variable is ours. Redis logs and skips it when it reads.
-        lines[-1] += " transitSlots " + slots.describe(cluster.transit_slots).replace(" ", ",")
+    # The further variables are ours. Redis logs and skips them when it reads.
+    bitmaps = {"transitSlots": cluster.transit_slots, "unheardSlots": cluster.unheard_slots}
+    for name, bitmap in bitmaps.items():
+        if bitmap:
+            lines[-1] += f" {name} " + slots.describe(bitmap).replace(" ", ",")
+    if _keeps_secret(cluster):
+        lines[-1] += f" {SECRET_VARIABLE} {cluster.internal_secret.hex()}"
     return "\n".join(lines) + "\n"
+
+
+def _keeps_secret(cluster: Cluster) -> bool:
+    """Return whether a member may need the secret after a restart (``server/bus_access.py``)."""
+    settings = cluster.settings
+    may_be_asked = settings.cluster_bus_port_protected_mode and not settings.tls_cluster
+    return len(cluster.nodes) > 1 and (may_be_asked or bool(settings.cluster_secret))
 
 
 def describe(cluster: Cluster, peer: Peer, *, is_tls: bool = False, is_file: bool = False) -> str:
@@ -159,7 +171,8 @@ def read(cluster: Cluster, text: str) -> None:
             else:
                 config_epochs[words[0]] = _read_node(cluster, words)
         except (ValueError, KeyError) as error:
-            raise ConfigurationError(f"invalid line: {' '.join(words)}") from error
+            line = " ".join(words).partition(f" {SECRET_VARIABLE} ")[0]
+            raise ConfigurationError(f"invalid line: {line}") from error
     epochs.restore(cluster, current_epoch, last_vote_epoch, config_epochs)
 
 
@@ -167,6 +180,12 @@ def _read_vars(cluster: Cluster, words: list[str]) -> tuple[int, int]:
     """Load the ``vars`` line, and return ``(currentEpoch, lastVoteEpoch)``."""
     values = dict(zip(words[1::2], words[2::2], strict=False))
     cluster.begin_transit(slots.parse(values.get("transitSlots", "").replace(",", " ")))
+    cluster.unheard_slots = slots.parse(values.get("unheardSlots", "").replace(",", " "))
+    if SECRET_VARIABLE in values:
+        secret = bytes.fromhex(values[SECRET_VARIABLE])
+        if len(secret) != len(cluster.internal_secret):
+            raise ValueError(SECRET_VARIABLE)
+        cluster.internal_secret = secret
     return (
         _number(values.get("currentEpoch", "0"), _EPOCH_MAX),
         _number(values.get("lastVoteEpoch", "0"), _EPOCH_MAX),

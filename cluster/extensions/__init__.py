@@ -8,7 +8,9 @@ from typing import Final
 from pyredis.cluster.extensions.addresses import Addresses
 from pyredis.cluster.extensions.fast_detection import FastDetection
 from pyredis.cluster.extensions.full_disk import FullDisk
-from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.keep_keys.kept import KeptKeys
+from pyredis.cluster.extensions.keep_keys.stale import StaleClaims
+from pyredis.cluster.extensions.keep_keys.unheard import UnheardClaims
 from pyredis.cluster.extensions.open_slots import OpenSlots
 from pyredis.cluster.model.attachment import Extension
 from pyredis.config import ha_extensions
@@ -17,7 +19,9 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     # The order is that of the calls.
     Addresses,
     FullDisk,
-    KeepKeys,
+    UnheardClaims,
+    StaleClaims,
+    KeptKeys,
     OpenSlots,
     FastDetection,
 )

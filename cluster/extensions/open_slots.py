@@ -8,7 +8,8 @@ also keeps the slot with the dead source, and so stays down. Scenario:
 **Here** a primary sends its open slots to its replicas, in a ping extension of its own,
 and a promoted replica inherits them. The node at the other end switches to the successor. If a slot
 has moved and the primary died before it deleted the keys, the successor does that. If a late claim
-of the source wins a moved slot back, the target imports it again, until the source releases it.
+of the source wins a moved slot back, the target imports it again, until the source releases it. It
+also does so if the successor has missed the end of the migration.
 """
 
 from struct import Struct
@@ -20,8 +21,9 @@ from pyredis.cluster.model.attachment import Extension
 from pyredis.cluster.rules import claims, heartbeats
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
+    from pyredis.cluster.model.bus import Link
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
 
@@ -96,9 +98,9 @@ class OpenSlots(Extension):
         extension = messages.extension(messages.OPEN_SLOTS, data)
         return body._replace(extensions=(*body.extensions, extension))
 
-    def _announced_by(self, node: KnownNode) -> Iterator[OpenSlot]:
-        """Yield the open slots in a node's last heartbeat."""
-        for extension in node.ping_extensions:
+    def _unpack(self, extensions: Iterable[messages.PingExtension]) -> Iterator[OpenSlot]:
+        """Yield the open slots in the ping extensions of a heartbeat."""
+        for extension in extensions:
             if extension.type == messages.OPEN_SLOTS:
                 size = len(extension.data) // _ENTRY.size * _ENTRY.size
                 for slot, is_migrating, raw_id in _ENTRY.iter_unpack(extension.data[:size]):
@@ -109,7 +111,7 @@ class OpenSlots(Extension):
     def on_promotion(self, old: KnownNode) -> None:
         """Take over the open slots that ``old`` last announced."""
         cluster = self.cluster
-        for slot, other, is_migrating in self._announced_by(old):
+        for slot, other, is_migrating in self._unpack(old.ping_extensions):
             if slots.contains(cluster.myself.slots, slot):
                 if is_migrating:
                     cluster.migrating[slot] = other
@@ -118,6 +120,24 @@ class OpenSlots(Extension):
                 # They are hidden now, so ``count_keys`` would not find them.
                 cluster.importing[slot] = other
             cluster.routing_changed()
+
+    def intercept(self, link: Link, sender: KnownNode | None, message: messages.Message) -> bool:
+        """Import the slots that a replica, which has just been promoted, is migrating to us.
+
+        It may have missed the end of that migration. Without our mark, its ASK and our MOVED would
+        send clients in a circle. Removing its mark instead could hide keys that are here.
+        """
+        cluster, body = self.cluster, message.body
+        if sender is None or sender.header is None or not isinstance(body, messages.Heartbeat):
+            return False
+        is_promoted = sender.header.is_replica and not message.header.is_replica
+        if is_promoted and not cluster.myself.is_replica:
+            for slot, target, is_migrating in self._unpack(body.extensions):
+                is_theirs = cluster.table.owners[slot] in (sender, sender.primary)
+                if is_migrating and target is cluster.myself and is_theirs:
+                    cluster.importing.setdefault(slot, sender)
+                    cluster.routing_changed()
+        return False
 
     def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
         """Accept a claim to a slot that we are importing too, which the plain rule skips."""
@@ -151,7 +171,7 @@ class OpenSlots(Extension):
         elif lost:
             # The source missed the end of the migration, and has taken a newer epoch for another
             # reason. The keys here are the only copy, and its ASK redirections lead to them.
-            for slot, target, is_migrating in self._announced_by(claimant):
+            for slot, target, is_migrating in self._unpack(claimant.ping_extensions):
                 if is_migrating and target is cluster.myself and slots.contains(lost, slot):
                     cluster.log("warning", f"{claimant.id} is still migrating slot {slot}")
                     cluster.importing[slot] = claimant

@@ -92,7 +92,7 @@ def _status(task: Task) -> Reply:
         b"source": task.source_id.encode(),
         b"dest": task.target_id.encode(),
         b"operation": task.operation.encode(),
-        b"state": task.state.value.encode(),
+        b"state": task.state.wire_name.encode(),
         b"last_error": task.last_error.encode("utf-8", "replace"),
         b"retries": task.retries,
         b"create_time": task.created_ms,

@@ -32,8 +32,34 @@ if TYPE_CHECKING:
 
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.model.view import Cluster
+    from pyredis.node.node import DataNode
 
 AUX_FIELD: Final = "cluster-asm-task"
+
+
+class ReplicaWatch:
+    """Tells a target when its connected replicas have the keys. Only ``keep-keys`` waits for it."""
+
+    def __init__(self, node: DataNode) -> None:
+        self._node = node
+        self._offset: int | None = None  # that they must acknowledge
+
+    def begin(self) -> None:
+        """Begin to wait for the replication stream up to this moment."""
+        replication = self._node.replication
+        self._offset = None
+        if "keep-keys" in self._node.engine.config.ha_extensions:
+            self._offset = replication.history.offset
+            if replication.primary.replicas:
+                replication.request_acks()
+
+    def have_caught_up(self) -> bool:
+        """Return whether the wait is over."""
+        if self._offset is None:
+            return True
+        primary = self._node.replication.primary
+        followers = sum(not (each.uses_sync or each.rdb_only) for each in primary.replicas.values())
+        return primary.acks.count_acked(self._offset) >= followers
 
 
 def report_command(report: bytes) -> bytes:
@@ -72,6 +98,9 @@ def on_report(cluster: Cluster, report: bytes) -> None:
     _, _, _, operation, state, ranges = report.decode().split(":")
     slots = doubtful = parse(ranges)
     cluster.arriving_slots = slots if operation == "import" else 0
+    cluster.delivered_slots = without(cluster.delivered_slots, slots)
+    if (operation, state) == ("import", "completed"):
+        cluster.delivered_slots |= without(slots, cluster.myself.shard.slots)
     if state in ("completed", "failed"):
         cluster.arriving_slots = 0
         stay_here = state == ("completed" if operation == "import" else "failed")

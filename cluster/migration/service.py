@@ -40,7 +40,7 @@ from pyredis.protocol.resp import Error
 from pyredis.replication.incoming_stream import BrokenStreamError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Iterable, Mapping
 
     from pyredis.base.interfaces.machine import Event
     from pyredis.cluster.server.service import Service
@@ -113,7 +113,7 @@ class Migrations(StateMachineComponent):
     def begin_import(self, moving: int) -> Task:
         """Create the task for CLUSTER MIGRATION IMPORT. Raises Error, and then changes nothing."""
         task_id = self.cluster.new_id()
-        queries = self._may_begin_attempt, self._watch_replicas
+        queries = self._may_begin_attempt, replicas.ReplicaWatch(self._node)
         task = Target(self.cluster, task_id, moving, self._link_numbers, *queries)
         self._replace_task(task, "ERR another ASM task is already in progress")
         self._trim(moving)  # Any keys that we have in these slots are outdated.
@@ -124,19 +124,6 @@ class Migrations(StateMachineComponent):
         if self._service.guard_state():  # A copy from our replica would discard the imported keys.
             return False
         return not self.engine.pause.active and not self.trimmer.slots & self.task.slots
-
-    def _watch_replicas(self) -> Callable[[], bool]:
-        """Return a test of whether the connected replicas have the stream up to this moment."""
-        replication = self._node.replication
-        offset, attached = replication.history.offset, replication.primary.replicas
-        if attached:
-            replication.request_acks()
-
-        def is_replicated() -> bool:
-            followers = sum(not (each.uses_sync or each.rdb_only) for each in attached.values())
-            return replication.primary.acks.count_acked(offset) >= followers
-
-        return is_replicated
 
     def begin_export(self, session: Session, task_id: str, moving: int) -> None:
         """Begin an attempt for CLUSTER SYNCSLOTS SYNC. Raises Error, and then changes nothing."""

@@ -2,8 +2,8 @@
 
     none --the slots are empty here--> connecting --> auth-reply --> handshake-reply
         --> syncslots-reply --> init-rdbchannel --+SLOTSSNAPSHOT--> accumulate-buffer
-        --SNAPSHOT-EOF--> streaming-buffer --the buffer is empty--> wait-stream-eof
-        --STREAM-EOF--> takeover --> completed
+        --SNAPSHOT-EOF--> streaming-buffer --the buffer is empty--> wait-replicas
+        --they have the keys--> wait-stream-eof --STREAM-EOF--> takeover --> completed
     syncslots-reply ---NOTREADY--> send-syncslots --after a second--> syncslots-reply
     any attempt --lost, refused, timed out, a command has failed--> failed --after a second--> none
     any state --CANCEL, a flush, a pause, a new role--> canceled
@@ -26,9 +26,9 @@ After a failure the target deletes its copy, and starts again with whichever nod
 then. So a task survives a failover of the source. It does not survive one of the target.
 
 In Redis the target claims the slots without waiting for its replicas, and the source then deletes
-its keys. If the target fails before a replica has them, even old keys are lost. With ``keep-keys``,
-step 4 therefore lasts until the connected replicas have the snapshot and the buffer. The source
-serves the slots meanwhile.
+its keys. If the target fails before a replica has them, even old keys are lost. So with
+``keep-keys`` it stays in *wait-replicas* until the connected replicas have the snapshot and the
+buffer. It reports that as streaming-buffer, and the source serves the slots meanwhile.
 
 Redis: ``asmSyncWithSource``. Differs from Redis: a command that fails here fails the attempt, so a
 value that this node cannot store is not lost. An attempt also fails if its source has been
@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from pyredis.base.interfaces.machine import Event
+    from pyredis.cluster.migration.replicas import ReplicaWatch
     from pyredis.cluster.model.view import Cluster
 
 RETRY_MS: Final = 1000  # the delay before the next attempt, and before another SYNC
@@ -86,7 +87,8 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
     State.SEND_SYNCSLOTS: (State.SYNCSLOTS_REPLY,),
     State.INIT_RDBCHANNEL: (State.ACCUMULATE_BUFFER,),
     State.ACCUMULATE_BUFFER: (State.STREAMING_BUFFER,),
-    State.STREAMING_BUFFER: (State.WAIT_STREAM_EOF, State.TAKEOVER),
+    State.STREAMING_BUFFER: (State.WAIT_REPLICAS, State.TAKEOVER),
+    State.WAIT_REPLICAS: (State.WAIT_STREAM_EOF, State.TAKEOVER),
     State.WAIT_STREAM_EOF: (State.TAKEOVER,),
     State.TAKEOVER: (State.COMPLETED,),
     State.FAILED: (State.NONE,),
@@ -94,7 +96,8 @@ TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
 """The normal successors of each state. In addition, FAILED and CANCELED may follow any of them."""
 
 _AWAITING_SNAPSHOT: Final = (State.INIT_RDBCHANNEL, State.ACCUMULATE_BUFFER)
-_APPLYING_WRITES: Final = (State.STREAMING_BUFFER, State.WAIT_STREAM_EOF)
+_CAUGHT_UP: Final = (State.WAIT_REPLICAS, State.WAIT_STREAM_EOF)
+_APPLYING_WRITES: Final = (State.STREAMING_BUFFER, *_CAUGHT_UP)
 
 
 class Target(Task):
@@ -110,13 +113,12 @@ class Target(Task):
         moving: int,
         link_numbers: Iterator[int],
         is_ready: Callable[[], bool],
-        watch_replicas: Callable[[], Callable[[], bool]],
+        replicas: ReplicaWatch,
     ) -> None:
         """Create the task. Raises Error if this node cannot import the slots ``moving``.
 
         ``is_ready`` returns whether an attempt may begin: no pause is active, and the keys that
         this node had in the slots are gone. ``link_numbers`` never yields a number twice.
-        ``watch_replicas`` returns a test of whether the replicas have all that we have now.
         """
         source = find_source(cluster, moving)
         if source is cluster.myself:
@@ -124,7 +126,7 @@ class Target(Task):
         super().__init__(cluster, task_id, moving, source.id, cluster.myself.id)
         self._link_numbers = link_numbers
         self._is_ready = is_ready
-        self._watch_replicas = watch_replicas
+        self._replicas = replicas
         self._due_ms = 0  # when to retry, or to send the next ACK
         self._reset_attempt()
 
@@ -138,7 +140,6 @@ class Target(Task):
         self._late_failure = ""  # how the snapshot channel was lost while it was behind
         self._applied_bytes = 0  # of the writes on the main channel
         self._acked_bytes = 0
-        self._is_replicated: Callable[[], bool] | None = None  # while we wait for the replicas
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due, or None if no timer runs."""
@@ -149,16 +150,16 @@ class Target(Task):
             return _AT_ONCE  # Each tick applies one piece, so clients are served in between.
         if state in (State.FAILED, State.SEND_SYNCSLOTS):
             return self._due_ms
-        if self._is_replicated is not None and self._is_replicated():
+        if state is State.WAIT_REPLICAS and self._replicas.have_caught_up():
             return _AT_ONCE
-        if state is State.WAIT_STREAM_EOF:
+        if state in _CAUGHT_UP:
             return min(self._due_ms, self._timeout_at_ms())
         return self._timeout_at_ms()
 
     def _is_applying(self) -> bool:
         if self._behind is not None:
             return True
-        has_new_writes = self.state is State.WAIT_STREAM_EOF and bool(self._buffer)
+        has_new_writes = self.state in _CAUGHT_UP and bool(self._buffer)
         return has_new_writes or self.state is State.STREAMING_BUFFER
 
     # Events
@@ -246,7 +247,7 @@ class Target(Task):
             self._apply_next_piece(now_ms)
         elif now_ms < self._timeout_at_ms():
             self._send_ack(now_ms)
-        elif self._is_replicated is not None and not self._is_replicated():
+        elif state is State.WAIT_REPLICAS and not self._replicas.have_caught_up():
             self._fail(now_ms, "A replica of the target has not received the keys in time")
         else:
             channel = Channel.SNAPSHOT if state in _AWAITING_SNAPSHOT else Channel.MAIN
@@ -371,15 +372,14 @@ class Target(Task):
             self.buffered_bytes -= len(piece)
             self._out.append(Apply(Channel.MAIN, piece))
         else:
-            self._set_state(State.WAIT_STREAM_EOF)
-            if "keep-keys" in self.settings.ha_extensions:
-                self._is_replicated = self._watch_replicas()
+            self._set_state(State.WAIT_REPLICAS)
+            self._replicas.begin()
             self._resume(Channel.MAIN)
             self._send_ack(now_ms)
 
     def _on_writes_applied(self, now_ms: int, size: int) -> None:
         self._applied_bytes += size
-        if self.state is State.WAIT_STREAM_EOF:
+        if self.state in _CAUGHT_UP:
             self._send_ack(now_ms)  # A paused source waits only as long as it sees progress.
             if not self._is_applying():
                 self._resume(Channel.MAIN)
@@ -387,11 +387,9 @@ class Target(Task):
             self._send_ack(now_ms)
 
     def _send_ack(self, now_ms: int) -> None:
-        if self._is_replicated is not None and self._is_replicated():
-            self._is_replicated = None
-        # The source begins the handoff only when we report WAIT_STREAM_EOF.
-        state = self.state if self._is_replicated is None else State.STREAMING_BUFFER
-        self._send(Channel.MAIN, b"ACK", state.value.encode(), b"%d" % self._applied_bytes)
+        if self.state is State.WAIT_REPLICAS and self._replicas.have_caught_up():
+            self._set_state(State.WAIT_STREAM_EOF)  # Only this lets the source begin the handoff.
+        self._send(Channel.MAIN, b"ACK", self.state.wire_name.encode(), b"%d" % self._applied_bytes)
         self._acked_bytes = self._applied_bytes
         self._due_ms = now_ms + ACK_PERIOD_MS
 

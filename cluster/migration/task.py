@@ -23,7 +23,7 @@ NO_TIME: Final = -1
 
 
 class State(Enum):
-    """The state of a task. The values are Redis' names, which CLUSTER MIGRATION STATUS shows."""
+    """The state of a task. Redis has all of them but WAIT_REPLICAS."""
 
     NONE = "none"
 
@@ -36,6 +36,7 @@ class State(Enum):
     INIT_RDBCHANNEL = "init-rdbchannel"
     ACCUMULATE_BUFFER = "accumulate-buffer"
     STREAMING_BUFFER = "streaming-buffer"
+    WAIT_REPLICAS = "wait-replicas"
     WAIT_STREAM_EOF = "wait-stream-eof"
     TAKEOVER = "takeover"
 
@@ -51,6 +52,12 @@ class State(Enum):
     COMPLETED = "completed"
     FAILED = "failed"
     CANCELED = "canceled"
+
+    @property
+    def wire_name(self) -> str:
+        """Redis' name for the state, which messages and CLUSTER MIGRATION STATUS show."""
+        shown: State = State.STREAMING_BUFFER if self is State.WAIT_REPLICAS else self
+        return shown.value
 
 
 class SnapshotState(Enum):
@@ -130,7 +137,7 @@ class Task:
     def report(self) -> bytes:
         """Return ``id:source:target:operation:state:slots``, for the replicas."""
         state = State.FAILED if self.state is State.CANCELED else self.state
-        fields = self.id, self.source_id, self.target_id, self.operation, state.value
+        fields = self.id, self.source_id, self.target_id, self.operation, state.wire_name
         return ":".join([*fields, ranges_text(self.slots)]).encode()
 
     def deadline(self) -> int | None:
@@ -167,7 +174,7 @@ class Task:
         self.ended_ms = self.cluster.server.wall_ms()
 
     def _fail(self, now_ms: int, reason: str, end: State = State.FAILED) -> None:
-        was_running, state = self.is_running, self.state.value
+        was_running, state = self.is_running, self.state.wire_name
         snapshot_state, self.snapshot_state = self.snapshot_state, SnapshotState.NONE
         self.last_error = f"{reason} (state: {state}, rdb_channel_state: {snapshot_state.value})"
         self._set_state(end)

@@ -1,6 +1,6 @@
 """The attachment points: all that the plain rules know about extensions.
 
-``Cluster.extensions`` has one object for each extension that ``ha-extensions`` selects, and is
+``Cluster.extensions`` has the objects of the extensions that ``ha-extensions`` selects, and is
 empty with ``none``. An extension overrides some of these methods, whose defaults change nothing.
 """
 
@@ -51,6 +51,13 @@ class Extension:
 
     def on_promotion(self, old: KnownNode) -> None:
         """Act after this node has replaced its primary ``old``."""
+
+    def on_take_over(self, imported: int) -> None:
+        """Act when this node claims the slots of an atomic migration."""
+
+    def withholds_epoch(self) -> bool:
+        """Return whether our messages should claim our slots with config epoch 0 for now."""
+        return False
 
     def before_claim(self, claimant: KnownNode, config_epoch: int, claimed: int) -> None:
         """Act before a claim to slots is judged."""

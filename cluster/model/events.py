@@ -105,6 +105,7 @@ class Ineligibility(Enum):
     PRIMARY_NOT_FAILED = auto()
     NO_FAILOVER = auto()  # cluster-replica-no-failover
     DATA_TOO_OLD = auto()  # cluster-replica-validity-factor
+    PAUSE_ENDING = auto()  # It is too late for this manual failover.
 
 
 @dataclass(frozen=True, slots=True)
@@ -268,6 +269,30 @@ class SlotImported(ClusterDecision):
 
     def describe(self) -> str:
         return f"Slot {self.slot} has been imported from {self.source_id}"
+
+
+@dataclass(frozen=True, slots=True)
+class SlotsReclaimed(ClusterDecision):
+    """A third node had reported these slots as those of ``node_id``, which does not claim them."""
+
+    log_level = "warning"
+    slots: str
+    node_id: str
+
+    def describe(self) -> str:
+        return f"Reclaiming slots {self.slots} from {self.node_id}"
+
+
+@dataclass(frozen=True, slots=True)
+class ClaimWithdrawn(ClusterDecision):
+    """This restarted primary leaves slots to ``owner_id``, because nobody has heard its claim."""
+
+    log_level = "warning"
+    slots: str
+    owner_id: str
+
+    def describe(self) -> str:
+        return f"Leaving slots {self.slots} to {self.owner_id}, which has served them meanwhile"
 
 
 @dataclass(frozen=True, slots=True)

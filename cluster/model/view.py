@@ -120,8 +120,8 @@ class Cluster:
         self.handshakes: dict[str, Handshake] = {}
         self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
         # The password with which the nodes log in to each other. All adopt the smallest.
-        number = int.from_bytes((random_bytes or rng.randbytes)(_SECRET_BYTES), "little")
-        self.internal_secret = sha1(b"%d" % number).hexdigest().encode()
+        self._entropy = int.from_bytes((random_bytes or rng.randbytes)(_SECRET_BYTES), "little")
+        self.internal_secret = self.new_secret()
 
         # Failure detection (health.py)
         self.pfail_nodes: list[KnownNode] = []
@@ -146,7 +146,9 @@ class Cluster:
         # in them may be only a copy. If we restart or are promoted, we delete those keys unless
         # we own the slots. nodes.conf keeps this bitmap.
         self.transit_slots = 0
+        self.unheard_slots = 0  # imported atomically, and perhaps nobody has heard our claim yet
         self.arriving_slots = 0  # on a replica: its primary is importing them atomically
+        self.delivered_slots = 0  # on a replica: that import is complete, but we saw no claim
         self.trimmed_slots = 0  # on a replica: its primary has trimmed them before we saw a claim
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
@@ -174,6 +176,10 @@ class Cluster:
     def new_id(self) -> str:
         """Return a random node or shard ID of 40 hexadecimal digits."""
         return f"{self.rng.getrandbits(160):040x}"
+
+    def new_secret(self, salt: str = "") -> bytes:
+        """Return an internal secret that no other node can compute; each salt gives another."""
+        return sha1(f"{self._entropy}{salt}".encode()).hexdigest().encode()
 
     # Time
 
@@ -227,6 +233,8 @@ class Cluster:
         self.table.assign(slots, node)
         if node is shard:
             self.transit_slots &= ~slots
+            self.delivered_slots &= ~slots
+        self.unheard_slots &= myself.slots
         # If a lost slot came back with this mark, ASK and MOVED would send clients in a circle.
         for slot in [slot for slot in self.migrating if not contains(myself.slots, slot)]:
             del self.migrating[slot]
@@ -367,6 +375,10 @@ class Cluster:
             self._header_version = self.version
         return self._header
 
+    def withholds_epoch(self) -> bool:
+        """Return whether an extension keeps our config epoch out of our messages for now."""
+        return any(extension.withholds_epoch() for extension in self.extensions)
+
     def _describe_myself(self) -> Header:
         myself, primary = self.myself, self.myself.primary
         flags = MYSELF | (REPLICA if myself.is_replica else PRIMARY)
@@ -375,7 +387,7 @@ class Cluster:
         port, other_port, bus_port = self.ports()
         return Header(
             node_id=myself.id,
-            config_epoch=myself.shard.config_epoch,
+            config_epoch=0 if self.withholds_epoch() else myself.shard.config_epoch,
             slots=myself.shard.slots,
             primary_id="" if primary is None else primary.id,
             host=self.settings.cluster_announce_ip,

@@ -108,6 +108,8 @@ def take_over(cluster: Cluster, imported: int) -> None:
     """Claim the slots of an atomic migration (``migration/target.py``), and tell all nodes."""
     cluster.assign(imported, cluster.myself)
     epochs.bump(cluster)  # Our claim must beat that of the source.
+    for extension in cluster.extensions:
+        extension.on_take_over(imported)
     cluster.must_announce = True
 
 
@@ -125,6 +127,8 @@ def send_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed:
     if claimed == sender.shard.slots:  # The sender agrees with our view.
         return False
     for owner in cluster.voters():
+        if owner is cluster.myself and cluster.withholds_epoch():
+            continue
         if owner is not sender and owner.outranks(config_epoch, claimed):
             update = messages.Update(owner.id, owner.config_epoch, owner.claimed)
             cluster.send([sender], messages.UPDATE, update)

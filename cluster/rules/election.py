@@ -86,9 +86,8 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         return Ineligibility.LOADING
     if not primary.slots:
         return Ineligibility.PRIMARY_WITHOUT_SLOTS
-    # CLUSTER FAILOVER skips the next three checks. But a late winner could not tell its primary
-    # before that resumes its writes, which would be lost.
-    if not cluster.manual_failover.is_electing or cluster.manual_failover.is_pause_ending(cluster):
+    # CLUSTER FAILOVER skips the next three checks.
+    if not cluster.manual_failover.is_electing:
         # PFAIL is only our own opinion, and the voters would refuse.
         if primary.health is not Health.FAIL:
             return Ineligibility.PRIMARY_NOT_FAILED
@@ -97,6 +96,9 @@ def why_ineligible(cluster: Cluster) -> Ineligibility | None:
         # Every write since the last contact would be lost. The operator prefers an outage to that.
         if is_data_too_old(cluster):
             return Ineligibility.DATA_TOO_OLD
+    # A late winner could not tell its primary before that resumes its writes, which would be lost.
+    elif cluster.manual_failover.is_pause_ending(cluster) and primary.health is not Health.FAIL:
+        return Ineligibility.PAUSE_ENDING
     return None
 
 

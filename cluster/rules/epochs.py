@@ -103,6 +103,8 @@ def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
     myself = cluster.myself
     if myself.is_replica or other.is_replica or other.config_epoch != myself.config_epoch:
         return
+    if cluster.withholds_epoch():  # The others do not know ours yet.
+        return
     # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
     # nodes take a new epoch. Which one does not matter, as long as they have no slot in common.
     if myself.id < other.id:

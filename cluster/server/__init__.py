@@ -14,6 +14,7 @@ status.py             those that report
 explain.py            CLUSTER WHY
 metrics.py            Prometheus metrics
 bus_access.py         who may use the bus
+refusals.py           why a link of the bus is refused
 secret.py             how a peer proves that
 shard_copy.py         whether a replica has the data of its shard
 shutdown_failover.py  failover on shutdown

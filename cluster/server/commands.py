@@ -262,7 +262,10 @@ def why(ctx: ClusterContext) -> Reply:
     """Explains what keeps a failover from happening, and what the cluster would survive."""
     found: Reply = _perform(ctx, explain.why)
     assert isinstance(found, dict)
-    if refusal := ctx.node.service.authenticator.recent_refusal():
+    service = ctx.node.service
+    refusals = service.authenticator.refusals
+    # A node that could not join has given up its attempts, and may be asked much later.
+    if refusal := refusals.latest if len(service.cluster.nodes) == 1 else refusals.recent():
         found[b"bus"] = refusal.encode()
     return found
 

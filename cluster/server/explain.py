@@ -25,6 +25,7 @@ _INELIGIBLE: Final = {
     Ineligibility.PRIMARY_NOT_FAILED: "its primary is not flagged FAIL",
     Ineligibility.PRIMARY_WITHOUT_SLOTS: "its primary has no slots",
     Ineligibility.NO_FAILOVER: "cluster-replica-no-failover is set",
+    Ineligibility.PAUSE_ENDING: "its primary is about to end the pause of this manual failover",
 }
 _TAKEOVER: Final = "CLUSTER FAILOVER TAKEOVER promotes it without votes."
 _OVERRULED: Final = (Ineligibility.NO_FAILOVER, Ineligibility.DATA_TOO_OLD)

@@ -1,12 +1,15 @@
 """The cluster node as a process: a data server with a bus listener and a ``nodes.conf``."""
 
 import os
+import stat
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from pyredis.base.system import files
-from pyredis.base.system.replacing import replace_file
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.base.system.text import read_text
+from pyredis.cluster.configuration import SECRET_VARIABLE
 from pyredis.cluster.server.bus_access import NO_SECRET
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
@@ -62,8 +65,12 @@ class NodesFile:
         Raises OSError, in which case the file has the old or the new contents.
         """
         data = text.encode("utf-8", "surrogateescape")
+        if SECRET_VARIABLE in text:
+            with suppress(OSError):  # not every file system has modes
+                if os.stat(self.path).st_mode & (stat.S_IRWXG | stat.S_IRWXO):
+                    os.chmod(self.path, PRIVATE)
         with self._lock.with_spare_descriptor():
-            replace_file(self.path, [data], is_synced=is_synced, lock=self._lock)
+            replace_file(self.path, [data], mode=PRIVATE, is_synced=is_synced, lock=self._lock)
 
 
 class ClusterServer(DataServer):
@@ -130,7 +137,7 @@ class ClusterServer(DataServer):
         if access.secret():
             self.log(
                 "notice",
-                "The cluster bus admits only nodes with the same cluster-secret or password. "
+                "The cluster bus admits only new nodes with the same cluster-secret or password. "
                 "Redis and Valkey nodes cannot join.",
             )
         elif access.admits_other_hosts() and any(map(is_exposed, self._bus)):

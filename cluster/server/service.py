@@ -114,7 +114,7 @@ class Service(StateMachineComponent):
         self._is_started = False
         self._announced_ms = 0  # when the last PONGs were sent from inside a script
         node.scripting.on_slow_script = lambda run: self._announce_life()
-        self.bus_access = BusAccess(node)
+        self.bus_access = BusAccess(node, self.cluster)
         self.authenticator = Authenticator(engine, self.bus_access)
         engine.set_gate(GateOrder.REDIRECT, self.admission.check, wanted=True)
         engine.before_reply.set(BeforeReplyOrder.CONFIG, self.persist, wanted=True)

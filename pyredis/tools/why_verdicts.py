@@ -123,7 +123,12 @@ _CLUSTER_SYMPTOMS: Final = (
     ),
     _Symptom([cluster.Finding.GUARDED], "state", _PROBLEM),
     _Symptom(
-        [Ineligibility.PRIMARY_UNKNOWN, Ineligibility.LOADING, Ineligibility.PRIMARY_WITHOUT_SLOTS],
+        [
+            Ineligibility.PRIMARY_UNKNOWN,
+            Ineligibility.LOADING,
+            Ineligibility.PRIMARY_WITHOUT_SLOTS,
+            Ineligibility.PAUSE_ENDING,
+        ],
         "failover",
         "{nodes} cannot take over",
     ),
@@ -150,7 +155,11 @@ def verdict_on(command: str, answers: Mapping[str, Answers], silent: Collection[
     if command == "CLUSTER":
         nodes = "the nodes that answer" if silent else "all nodes"
         healthy = Verdict(f"{nodes} serve clients, and no failover is in progress")
-        return _first_symptom(_CLUSTER_SYMPTOMS, _CLUSTER_ROUTINE, answers) or healthy
+        problem = _first_symptom(_CLUSTER_SYMPTOMS, _CLUSTER_ROUTINE, answers)
+        # In a healthy cluster, whoever is refused is a stranger.
+        if problem and (refused := [name for name, each in answers.items() if each.get("bus")]):
+            return Verdict(f"links of the bus are refused at {', '.join(refused)}", "bus")
+        return problem or healthy
     return _raft_verdict(answers, silent)
 
 

@@ -2,8 +2,10 @@
 
 from itertools import count
 from typing import Any
+from unittest.mock import Mock
 
 from pyredis.base.interfaces.machine import Address, Connected, Received, Tick
+from pyredis.cluster.migration.replicas import ReplicaWatch
 from pyredis.cluster.migration.target import Target
 from tests.cluster.rig import SLOT_0, Rig
 from tests.cluster.scripted import Node
@@ -27,7 +29,8 @@ HANDSHAKE = (
 def target_after(steps: int, **settings: Any) -> Target:
     """Return a target that has seen so many events of the handshake."""
     cluster = Rig("primary_b", **settings).cluster
-    task = Target(cluster, TASK_ID, SLOT_0, count(MAIN), lambda: True, lambda: lambda: True)
+    replicas = Mock(ReplicaWatch, have_caught_up=lambda: True)
+    task = Target(cluster, TASK_ID, SLOT_0, count(MAIN), lambda: True, replicas)
     for event in HANDSHAKE[:steps]:
         task.step(0, event)
     return task

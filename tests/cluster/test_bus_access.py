@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.base.interfaces.machine import Accepted, Address, Connected, Lost, Received, Send
+from pyredis.base.interfaces.machine import Accepted, Address, Connected, Received, Send
 from pyredis.cluster.server.bus_access import from_password
 from pyredis.cluster.server.secret import Authenticator
 from pyredis.local import StartError, wait_until
@@ -24,29 +24,37 @@ OPEN_BUS = "CONFIG SET cluster-bus-port-protected-mode no"
 SECRET = "CONFIG SET cluster-secret correct-horse-battery"
 
 
-def bus_after(commands: list[str]) -> Authenticator:
-    node = Node("primary_a")
+def bus_after(commands: list[str], name: str = "primary_a", *, is_member: bool = False) -> Node:
+    """Return a node after these commands. Members have the same internal secret."""
+    node = Node(name)
+    node.server.service.cluster.internal_secret = (b"0" if is_member else name[-1].encode()) * 40
     for command in commands:
         assert node(*command.split()) == b"OK"
-    return node.server.service.authenticator
+    return node
 
 
-def outcome(server: Authenticator, client: Authenticator, *, is_local: bool) -> str:
-    """Open a link. Return "admitted" if a packet arrives, and else the server's reason."""
+def attempt(server: Authenticator, client: Authenticator, link: int, *, is_local: bool) -> bool:
+    """Open a link, and return whether a packet arrives."""
     ends = Address("10.0.0.9:1", "10.0.0.1:2", loopback=is_local)
-    seen = server.incoming(Accepted(-99, ends))
-    opened = client.incoming(Connected(99, ends))
+    seen = server.incoming(Accepted(-link, ends))
+    opened = client.incoming(Connected(link, Address(ends.local, ends.peer)))
     for _ in range(3):
-        for action in client.outgoing([Send(99, b"RCmb")] if opened else []):
+        for action in client.outgoing([Send(link, b"RCmb")] if opened else []):
             if isinstance(action, Send):
-                seen += server.incoming(Received(-99, action.data))
+                seen += server.incoming(Received(-link, action.data))
         for action in server.outgoing([]):
             if isinstance(action, Send):
-                opened += client.incoming(Received(99, action.data))
-    if Received(-99, b"RCmb") in seen:
+                opened += client.incoming(Received(link, action.data))
+    return Received(-link, b"RCmb") in seen
+
+
+def outcome(own: Node, peer: Node, *, is_local: bool = True) -> str:
+    """Let ``peer`` try twice to connect. Return "admitted", or else the reason of ``own``."""
+    server, client = (each.server.service.authenticator for each in (own, peer))
+    if any(attempt(server, client, link, is_local=is_local) for link in (98, 99)):
         return "admitted"
-    assert isinstance(seen[-1], Lost)
-    return server.recent_refusal()
+    assert client.refusals.recent(), "the refused node must learn why"
+    return server.refusals.recent()
 
 
 @pytest.mark.parametrize(
@@ -57,7 +65,7 @@ def outcome(server: Authenticator, client: Authenticator, *, is_local: bool) -> 
         ([UNPROTECTED], [], False, "admitted"),
         ([], [PASSWORD], True, "this node has none"),
         ([LOGIN], [], True, "admitted"),
-        ([PASSWORD], [], True, "set cluster-bus-port-protected-mode no"),
+        ([PASSWORD], [], True, "has no secret"),
         ([PASSWORD, UNPROTECTED], [], False, "has no secret"),
         ([PASSWORD], [PASSWORD], False, "admitted"),
         ([PASSWORD], [PASSWORD, LOGIN], False, "admitted"),
@@ -79,7 +87,31 @@ def outcome(server: Authenticator, client: Authenticator, *, is_local: bool) -> 
 def test_the_bus_admits_whom_the_client_port_admits(
     own: list[str], peers: list[str], is_local: bool, expected: str
 ) -> None:
-    assert expected in outcome(bus_after(own), bus_after(peers), is_local=is_local)
+    assert expected in outcome(bus_after(own), bus_after(peers, "primary_b"), is_local=is_local)
+
+
+SETTINGS = [[], [PASSWORD], [PASSWORD + "2"], [ACL_ONLY], [ACL_ONLY, LOGIN + "3"], [SECRET]]
+
+
+@pytest.mark.parametrize(("own", "peers"), list(product(SETTINGS, SETTINGS)))
+def test_a_member_is_admitted_whatever_its_password(own: list[str], peers: list[str]) -> None:
+    member = bus_after(peers, "primary_b", is_member=True)
+    assert outcome(bus_after(own, is_member=True), member) == "admitted"
+
+
+def test_a_forgotten_member_needs_the_password() -> None:
+    own = bus_after([PASSWORD], is_member=True)
+    old, new = (
+        bus_after([each], "primary_b", is_member=True) for each in (PASSWORD + "2", PASSWORD)
+    )
+    assert own("CLUSTER", "FORGET", old("CLUSTER", "MYID")) == b"OK"
+    assert "a different secret" in outcome(own, old)
+    assert outcome(own, new) == "admitted"
+
+
+def test_a_node_that_is_reset_is_no_member() -> None:
+    peer = bus_after([PASSWORD + "2", "CLUSTER RESET"], "primary_b", is_member=True)
+    assert "a different secret" in outcome(bus_after([PASSWORD], is_member=True), peer)
 
 
 def test_the_secret_of_a_password_is_its_pbkdf2() -> None:
@@ -131,24 +163,3 @@ def test_create_names_the_cure_for_a_mixed_cluster_with_a_password(
         for node in group[::2]:
             node(*OPEN_BUS.split())
         assert main(create, "pyredis") == 0
-
-
-@pytest.mark.slow
-def test_check_names_the_password_of_a_node_that_is_shut_out(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
-    with nodes(tmp_path, [OURS, OURS], "enable-debug-command yes") as (one, other):
-        one("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-        one("CLUSTER", "MEET", other.host, other.port)
-        settle([one, other])
-        one("CONFIG", "SET", "requirepass", "word")
-        one("DEBUG", "CLUSTERLINK", "KILL", "ALL", "ALL")
-        for has_begun in (
-            lambda: b"bus" in one("CLUSTER", "WHY"),
-            lambda: b"fail" in other("CLUSTER", "NODES"),
-        ):
-            wait_until(has_begun, 20, "the node is shut out")
-            assert main(["cluster", "check", place(one), "-a", "word"], "pyredis") == 1
-            output = " ".join(capsys.readouterr().out.split())
-            assert "the same requirepass" in output
-            assert "bus ports" not in output

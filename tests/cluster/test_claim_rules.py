@@ -5,7 +5,7 @@ import struct
 import pytest
 
 from pyredis.base.interfaces.machine import Close
-from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.keep_keys.kept import KeptKeys
 from pyredis.cluster.extensions.open_slots import OpenSlots
 from pyredis.cluster.migration import replicas
 from pyredis.cluster.model import messages
@@ -127,10 +127,10 @@ def test_only_a_current_header_of_the_claimant_confirms_a_loss() -> None:
     rig.receive(rig.primary_c, UPDATE, Update(rig.primary_b.id, NEXT_EPOCH, SLOTS_B | SLOT_0))
     assert rig.sent_to(PING) == [rig.primary_b]
     rig.receive(rig.primary_b, PONG, config_epoch=EPOCH_B, slots=SLOTS_B)
-    assert rig.extension(KeepKeys).unconfirmed == SLOT_0
+    assert rig.extension(KeptKeys).unconfirmed == SLOT_0
     assert rig.actions_of(DropKeys) == []
     rig.receive(rig.primary_b, PONG)
-    assert rig.extension(KeepKeys).unconfirmed == 0
+    assert rig.extension(KeptKeys).unconfirmed == 0
     assert rig.actions_of(DropKeys) == [DropKeys(SLOT_0)]
 
 

@@ -17,6 +17,7 @@ from pyredis.base.interfaces.machine import (
     Send,
     Tick,
 )
+from pyredis.cluster.server.refusals import Refusal
 from pyredis.cluster.server.secret import HEAD_BYTES, HELLO_BYTES, PROOF_MS, Authenticator
 from tests.cluster.scenes import run
 
@@ -35,7 +36,12 @@ class End:
             monotonic_ms=0,
             log=lambda level, text: self.log.append(text),
         )
-        access: Any = SimpleNamespace(secret=secret.encode)
+        access: Any = SimpleNamespace(
+            secret=secret.encode,
+            internal_secret=lambda: b"inbound" if is_inbound else b"outbound",
+            own_id=lambda: b"01234567",
+            knows=lambda short_id: False,
+        )
         self.layer = Authenticator(self.engine, access)
         self.sent = b""
         self.is_closed = False
@@ -72,12 +78,13 @@ def test_packets_pass_in_both_directions() -> None:
     assert SECRET.encode() not in client.sent + server.sent
 
 
-def test_a_wrong_secret_gets_nothing_but_a_nonce() -> None:
+def test_a_wrong_secret_gets_nothing_but_a_nonce_and_the_reason() -> None:
     client, server = linked("another-long-secret")
-    assert (server.seen(), client.seen(), server.is_closed) == ([Lost], [], True)
-    assert len(server.sent) == HELLO_BYTES
+    assert (server.seen(), client.seen(), server.is_closed) == ([Lost], [Lost], True)
+    assert server.sent[HELLO_BYTES:] == Refusal.DIFFERENT.notice
     (line,) = server.log
-    assert line.startswith("Closing a cluster bus link: 10.0.0.9:1 has a different secret. All ")
+    assert line.startswith("Closing a cluster bus link: 10.0.0.9:1 has a different secret. A ")
+    assert "refuses this node, which has a different secret" in client.log[0]
 
 
 @pytest.mark.parametrize("side", [0, 1])

@@ -50,7 +50,7 @@ def test_a_name_without_a_class_fails_with_the_file_of_the_classes() -> None:
 
 @pytest.mark.parametrize("package", EXTENSIONS)
 def test_each_module_is_registered_under_its_own_name(package: str) -> None:
-    paths = (ROOT / package / "extensions").glob("[a-z]*.py")
+    paths = (ROOT / package / "extensions").glob("[a-z]*")
     modules = {path.stem.replace("_", "-") for path in paths}
     assert modules == {each.name for each in EXTENSIONS[package]}, (
         f"each module needs its class in {package}/extensions/__init__.py, "

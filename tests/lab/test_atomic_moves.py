@@ -2,7 +2,7 @@
 
 import pytest
 
-from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.keep_keys.kept import KeptKeys
 from pyredis.cluster.migration import replicas
 from pyredis.cluster.migration.source import Source
 from pyredis.cluster.migration.trimming import Trimmer
@@ -243,10 +243,11 @@ def test_a_late_claim_also_explains_writes_that_the_source_keeps(
 def test_a_source_may_keep_its_keys_until_the_claim_is_confirmed(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    assert run(SECOND_HAND_CLAIM).succeeded
+    text = SECOND_HAND_CLAIM.replace("end 5s", "end 12s") + "config *: cluster-node-timeout 1500"
+    assert run(text).succeeded
     monkeypatch.setattr(Trimmer, "schedule", never_trim)
-    monkeypatch.setattr(KeepKeys, "on_loss", lambda *arguments, **options: 0)
-    assert "a1 keeps ledger:" in violation(run(SECOND_HAND_CLAIM), "trimmed")
+    monkeypatch.setattr(KeptKeys, "on_loss", lambda *arguments, **options: 0)
+    assert "a1 keeps ledger:" in violation(run(text), "trimmed")
 
 
 OLD_SNAPSHOT = """\
@@ -260,7 +261,7 @@ at 3s start a1
 at 4s kill a1
 at 4100ms start a1
 eventually within 10s served
-end 8s
+end 10s
 """
 """The source deletes the keys of the moved slot, and later loads them again from its snapshot."""
 
@@ -272,7 +273,7 @@ def test_a_source_must_not_keep_the_keys_of_an_old_snapshot(
 ) -> None:
     assert run(OLD_SNAPSHOT + crash).succeeded
     monkeypatch.setattr(Cluster, "begin_transit", lambda cluster, slots: None)
-    monkeypatch.setattr(KeepKeys, "on_loaded", lambda extension, foreign: 0)
+    monkeypatch.setattr(KeptKeys, "on_loaded", lambda extension, foreign: 0)
     assert "a1 keeps ledger:" in violation(run(OLD_SNAPSHOT + crash), "trimmed")
 
 
@@ -284,8 +285,8 @@ def test_a_source_must_not_wait_for_a_confirmation_for_ever(
     text = SECOND_HAND_CLAIM.replace("3600ms heal\nend 5s", "9s heal\nend 22s")
     text += "config *: cluster-node-timeout 1000"
     assert run(text).succeeded
-    monkeypatch.setattr(KeepKeys, "_confirm", lambda extension, claimant: 0)
-    assert "a1 still waits for a claim to slots 0" in violation(run(text), "trimmed")
+    monkeypatch.setattr(KeptKeys, "_confirm", lambda extension, claimant: 0)
+    assert "a1 keeps ledger:" in violation(run(text), "trimmed")
 
 
 @pytest.mark.slow

@@ -132,6 +132,7 @@ class Copies:
             for number in numbers(change.dropped):
                 write = WriteId(client.name, number)
                 writes.deletions[write] = guarded.discarded(self, copy, write, self._world.now_us)
+        self._model.on_new_primary(node, node)  # Only this ends its restart.
 
     def observe(self, node: SimDataNode) -> None:
         """Record how a server's last batch has changed its writes and its role.

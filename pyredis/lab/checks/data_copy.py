@@ -134,8 +134,8 @@ class ReplicationStatus(NamedTuple):
     def of(cls, node: SimDataNode) -> ReplicationStatus:
         """Return the current status of a server."""
         replication = node.parts.replication
-        is_primary = node.engine.role == "master"
-        return cls(is_primary, replication.history.replid, replication.address, replication.link_up)
+        replid = replication.history.replid
+        return cls(node.is_primary, replid, replication.address, replication.link_up)
 
 
 @dataclass(slots=True)
@@ -183,7 +183,7 @@ class DataCopy:
     def on_ready(self, clients: Iterable[SimClient]) -> None:
         """Read the role and the writes of a new process that has loaded its files."""
         was_primary = self.is_primary
-        self.is_primary = self.node.engine.role == "master"
+        self.is_primary = self.node.is_primary
         self.ready_us = self.role_since_us = self.node.world.now_us
         self.replication = ReplicationRecord()
         for client in clients:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import FailoverModel
     from pyredis.lab.checks.write_sets import WriteId
 
-_RECOVERY_US: Final = 3 * US_PER_S  # That leaves two of the five seconds for which a guard waits.
+_RECOVERY_US: Final = 3 * US_PER_S  # That leaves one of the four seconds for which a guard waits.
 
 
 def wrong_erasure(
@@ -30,8 +30,6 @@ def wrong_erasure(
     config = primary.node.engine.config
     if not (config.startup_guard and replica.node.engine.config.startup_guard):
         return ""
-    if config.appendonly and primary.files.exist:
-        return ""  # An AOF may have more than the replica, and does not say so.
     start, before = period.start, period.parent
     peer = start.peers.get(replica.node.name)
     if before is None or peer is None or peer.period is not before:

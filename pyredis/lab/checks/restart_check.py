@@ -32,6 +32,7 @@ class _Exit(NamedTuple):
     has_current_files: bool  # they do not date from before its last full sync
     is_aof_failing: bool
     sync_us: int  # A slow disk may be repaired while the server is down.
+    stall_us: tuple[int, int]  # the beginning and the end of its last wait for a slow disk
 
 
 class RestartCheck:
@@ -68,6 +69,7 @@ class RestartCheck:
             has_current_files=has_current_files,
             is_aof_failing=bool(aof.errors.message),
             sync_us=node.sync_us,
+            stall_us=(node.slow_sync_start_us, node.slow_sync_end_us),
         )
 
     def ledger_at_exit(self, node: SimDataNode, client: str) -> bytes:
@@ -169,6 +171,9 @@ def _durable_until_us(node: SimDataNode, last_exit: _Exit) -> int | None:
     limit_us = node.ended_us
     if config.appendfsync == "everysec" and node.lost_power:
         limit_us -= _EVERYSEC_US + last_exit.sync_us
-        if node.resumed_us > limit_us:  # a paused process cannot sync
-            limit_us -= node.resumed_us - node.paused_us
+        # A process begins no sync while it is paused, or waits for the sync of another file.
+        stalls = (node.paused_us, node.resumed_us), last_exit.stall_us
+        for start_us, end_us in sorted(stalls, reverse=True):
+            if end_us > limit_us:
+                limit_us -= end_us - start_us
     return limit_us

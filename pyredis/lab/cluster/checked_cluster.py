@@ -2,7 +2,6 @@
 
 from typing import TYPE_CHECKING, Final, cast
 
-from pyredis.cluster.extensions.keep_keys import KeepKeys
 from pyredis.config.ha_extensions import ExtensionName
 from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.cluster.process import SimClusterNode
@@ -57,11 +56,6 @@ class CheckedCluster:
 def uses(extension: ExtensionName, *nodes: SimClusterNode) -> bool:
     """Return whether all these nodes have an extension in ``ha-extensions``."""
     return all(extension in node.engine.config.ha_extensions for node in nodes)
-
-
-def keep_keys_of(node: SimClusterNode) -> KeepKeys | None:
-    """Return a node's extension ``keep-keys``, or None if it lacks that."""
-    return next((each for each in node.cluster.extensions if isinstance(each, KeepKeys)), None)
 
 
 def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:

@@ -7,14 +7,16 @@ As in Redis, these are exempt:
 - an ASK to a node that has lost its IMPORTING mark by a command, a crash or a failover
 - without ``open-slots``, a node's idea of who owns a slot that it is importing
 - a slot that its source has won back with a late claim, and has then released. With ``keep-keys``,
-  that takes a claim which the target has conceded.
+  the claim must have won more than a node timeout after the command that ended the import.
 """
 
 from typing import TYPE_CHECKING
 
 from pyredis.base.quorum import majority
-from pyredis.cluster.model.slots import SLOTS, of
-from pyredis.lab.cluster.checked_cluster import is_fresh, keep_keys_of, uses
+from pyredis.cluster.model.events import ClaimWon
+from pyredis.cluster.model.slots import SLOTS, contains, of, parse
+from pyredis.lab.cluster.checked_cluster import is_fresh, node_timeout_us, uses
+from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
@@ -31,6 +33,7 @@ class Exemptions:
         self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
         self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
         self._released = 0  # the slots that a source has given to its target by command
+        self._imported_us: dict[tuple[str, int], int] = {}  # (node, slot) -> end of its import
 
     def on_command(self, node: SimClusterNode, argv: list[bytes]) -> None:
         """Record the slots and nodes that a CLUSTER command exempts from the checks."""
@@ -47,6 +50,9 @@ class Exemptions:
                     self._unassigned |= cluster.nodes[node_id].slots
             case [b"FLUSHSLOTS" | b"RESET", *_]:
                 self._unassigned |= cluster.myself.slots
+            case [b"ADDSLOTS", *arguments]:  # as ``redis-cli --cluster fix`` ends an import
+                for number in _slot_numbers(arguments):
+                    self._imported_us[node.name, number] = node.world.now_us
             case [b"DELSLOTS", *arguments]:
                 for number in _slot_numbers(arguments):
                     self._unassigned |= 1 << number
@@ -62,6 +68,8 @@ class Exemptions:
             self._unassigned |= 1 << (slot % SLOTS)
         elif state == b"NODE" and slot in node.cluster.migrating:
             self._released |= 1 << slot
+        elif state == b"NODE" and (node.name, slot) in self._imports:
+            self._imported_us[node.name, slot] = node.world.now_us
 
     def forget_imports_of_replicas(self) -> None:
         """Allow a node that has been demoted to lose its IMPORTING marks."""
@@ -96,10 +104,7 @@ class Exemptions:
 
     def slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
-        exempt = self._unassigned
-        for node in members.values():
-            if (extension := keep_keys_of(node)) is not None:
-                exempt |= self._released & extension.conceded
+        exempt = self._unassigned | self._slots_won_back_late()
         for node in self._nodes.values():
             if node.cluster.myself.id in self._forgotten:
                 exempt |= node.cluster.myself.slots
@@ -109,6 +114,16 @@ class Exemptions:
         if uses("addresses", *members.values()):  # Otherwise no erased primary is replaced.
             exempt &= ~self._recoverable_slots(members)
         return exempt
+
+    def _slots_won_back_late(self) -> int:
+        """Return the released slots that their target has lost a node timeout after the import."""
+        slots = 0
+        for (name, slot), imported_us in self._imported_us.items():
+            target = self._nodes[name]
+            late_us = imported_us + node_timeout_us(target) - US_PER_MS  # Its clock counts in ms.
+            if contains(self._released, slot) and _has_lost(target, slot, since_us=late_us):
+                slots |= 1 << slot
+        return slots
 
     def _recoverable_slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots of erased primaries that have a replica which can win an election."""
@@ -125,6 +140,17 @@ class Exemptions:
     def should_import(self, node: SimClusterNode, slot: int) -> bool:
         """Return whether a node was told to import a slot, and has not restarted since."""
         return self._imports.get((node.name, slot)) == node.incarnation
+
+
+def _has_lost(node: SimClusterNode, slot: int, since_us: int) -> bool:
+    """Return whether another node's claim has taken a slot from ``node`` since that time."""
+    return any(
+        isinstance(each, ClaimWon)
+        and each.owner_id == node.cluster.myself.id
+        and contains(parse(each.slots), slot)
+        for time_us, each in node.decisions
+        if time_us >= since_us
+    )
 
 
 def _acquainted_groups(nodes: dict[str, SimClusterNode]) -> list[set[str]]:

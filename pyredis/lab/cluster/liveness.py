@@ -4,7 +4,7 @@
                 MOVED reply leads in a circle. Nor does an ASK reply.
     served      Every node is in the state ok, and no primary pauses writes.
     agreement   All nodes agree on each other's roles, none is suspected, config epochs are
-                distinct, and every replica is connected to its primary.
+                distinct, every replica is connected to its primary, and no node is loading.
     repair      ``repair`` leaves no stale ID, no uncovered slot and no open slot.
 
 A property fails if it is false without interruption for longer than its bound, while all nodes run,
@@ -200,15 +200,11 @@ class ClusterLiveness:
             self._exemptions.on_recovery(survey.unclaimed)
 
     def _is_any_node_blocked(self) -> bool:
-        """Return whether a node cannot read its messages now, or waits for its startup guard.
+        """Return whether a node cannot read its messages now.
 
         The nodes may then only appear to agree, because an unread message can still change a view.
-        A guard would refuse the commands of ``repair``.
         """
-        return any(
-            node.now_us > self._world.now_us or node.parts.replication.guard.state
-            for node in self._nodes.values()
-        )
+        return any(node.now_us > self._world.now_us for node in self._nodes.values())
 
     def _record_success(self, kind: Check) -> None:
         stopwatch = self._stopwatches[kind]
@@ -329,6 +325,8 @@ class _Survey:
             myself = node.cluster.myself
             if _primary_id(myself) in self._members and not node.parts.replication.link_up:
                 return f"{node.name} is not connected to its primary"
+            if _is_guarded(node):
+                return f"{node.name} has not ended its restart"
             for node_id, other in self._members.items():
                 known = node.cluster.nodes.get(node_id)
                 if known is None or known.health is not Health.OK:
@@ -345,6 +343,14 @@ class _Survey:
         if actual.is_replica:  # It does not know its primary itself.
             return False
         return known.is_replica or known.primary is not None
+
+
+def _is_guarded(node: SimClusterNode) -> bool:
+    """Return whether a restarted node with ``startup-guard`` tells clients that it is loading."""
+    if node.incarnation <= 1 or not node.engine.config.startup_guard:
+        return False
+    info = node.ask_now("INFO", "persistence")
+    return isinstance(info, bytes) and b"\nloading:1" in info
 
 
 def _primary_id(node: KnownNode) -> str | None:

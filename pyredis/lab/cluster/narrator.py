@@ -83,6 +83,10 @@ _SENTENCES: Final = {
     ),
     "ClaimLost": Sentence("rejected the claim of {claimant_id} to {slots:slots}: {reason:words}"),
     "SlotImported": Sentence("finished importing slot {slot} from {source_id}"),
+    "SlotsReclaimed": Sentence("took {slots:slots} back, which {node_id} does not claim"),
+    "ClaimWithdrawn": Sentence(
+        "left {slots:slots} to {owner_id}, since nobody had heard its own claim", is_major=True
+    ),
     "EpochCollisionResolved": Sentence(
         "took config epoch {new_epoch}, because {other_id} also had {old_epoch}"
     ),
@@ -133,6 +137,11 @@ _REQUIREMENTS: Final = (
         "its data is recent",
         "was no candidate, since its data was too old",
         is_automatic=True,
+    ),
+    _eligibility(
+        Ineligibility.PAUSE_ENDING,
+        "no pause of its primary is about to end",
+        "was too late for its manual failover",
     ),
     Requirement(
         explain.Wait.DELAY,

@@ -77,6 +77,11 @@ class SimClusterNode(SimDataNode):
         return self.server.parts.service.cluster
 
     @property
+    def is_primary(self) -> bool:
+        """As in Redis, a replica that starts without its primary's address reports role:master."""
+        return super().is_primary and not self.cluster.myself.is_replica
+
+    @property
     def migrations(self) -> Migrations:
         """The node's atomic slot migrations, in the running process or the last one."""
         return self.server.parts.service.migrations

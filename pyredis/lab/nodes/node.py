@@ -287,7 +287,7 @@ class SimNode:
         self.exited_unexpectedly = not on_purpose
         if self.state is ProcessState.PAUSED:
             self.resumed_us = self.ended_us
-        self.slow_sync_end_us = 0
+        self.slow_sync_end_us = min(self.slow_sync_end_us, self.ended_us)
         self.record_fault()
         self.state = ProcessState.DOWN
         self.trace.add(self.world.now_us, "down", self.name, how)

@@ -74,6 +74,11 @@ class SimDataNode(SimNode):
         return self.server.parts
 
     @property
+    def is_primary(self) -> bool:
+        """Whether the current process, or else the last one, has the role of a primary."""
+        return self.engine.role == "master"
+
+    @property
     def position(self) -> tuple[str, int]:
         """The replication ID and the offset of the server's data."""
         stream = self.parts.replication.history

@@ -342,7 +342,7 @@ class _Parser(Scope):
         node = self.node(words.next("a node"))
         words.require("enters")
         state = words.keyword("a state of an atomic move")
-        states = [each.value for each in State]
+        states = list(dict.fromkeys(each.wire_name for each in State))
         if state not in states:
             self.fail("one of " + ", ".join(states), state)
         start_us = words.time() if words.accept("from") else 0

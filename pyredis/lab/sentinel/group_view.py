@@ -130,6 +130,11 @@ class GroupView(NamedTuple):
         }
         return lost if lost != latest else {}
 
+    def names_running_primary(self) -> bool:
+        """Return whether any of these Sentinels takes one of these servers for the primary."""
+        named = (self.run.nodes.get(self._name_of(each)) for each in self.groups.values())
+        return any(each in self.nodes for each in named)
+
     def can_name_primary(self, failed_us: int) -> bool:
         """Return whether a majority understands some Sentinel's address of the failed primary.
 

@@ -238,9 +238,11 @@ class GroupLiveness:
         ):
             return False
         left_behind = view.left_behind()
-        if any("addresses" not in extensions_of(each) for each in left_behind.values()):
+        can_follow = all("addresses" in extensions_of(each) for each in left_behind.values())
+        if left_behind and not (can_follow and view.names_running_primary()):
             # The primary has moved, and only the Sentinels that know its host name have followed.
-            # As in Redis, they neither correct the others nor vote for them.
+            # As in Redis, they neither correct the others nor vote for them. ``addresses`` follows
+            # only a primary that runs, since it must ask that server who it is.
             return self._can_recover(view._replace(groups=left_behind), since_us)
         primary = view.latest_primary()
         # One Sentinel may win every election, so each must be able to find the replica.

@@ -86,4 +86,4 @@ def _bus_refusal(node: Client) -> str:
     if not isinstance(refusal := topics.get(b"bus"), bytes):
         return ""
     reason = refusal.decode("utf-8", "replace")
-    return f"The cluster bus of {node.target.name} refuses a node: {reason}"
+    return f"{node.target.name} cannot use a link of the cluster bus: {reason}"

@@ -145,7 +145,7 @@ def _bus_refusals(survey: Survey, views: Views) -> Iterator[Finding]:
         if b"bus" in reply:
             cause, _, cure = text(reply[reply.index(b"bus") + 1]).partition(". ")
             yield error(
-                f"{server.name} refuses a link on the cluster bus: {cause}.",
+                f"{server.name} cannot use a link of the cluster bus: {cause}.",
                 "A node that is shut out counts as failed, and cannot vote or take over.",
                 cure,
             )

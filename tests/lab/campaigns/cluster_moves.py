@@ -29,7 +29,10 @@ from tests.lab.campaigns.cluster_maintenance import Maintenance
 from tests.lab.campaigns.faults import block
 
 _Shard = tuple[str, ...]
-_TARGET_STATES: Final = (*target.TRANSITIONS, State.COMPLETED)
+_TARGET_STATES: Final = (
+    *(s for s in target.TRANSITIONS if s.value == s.wire_name),
+    State.COMPLETED,
+)
 _SOURCE_STATES: Final = (*(s for s in source.TRANSITIONS if s is not State.NONE), State.COMPLETED)
 _HANDOFF_STATES: Final = (State.WAIT_STREAM_EOF, State.TAKEOVER, State.HANDOFF, State.STREAM_EOF)
 _MOMENTS: Final = (

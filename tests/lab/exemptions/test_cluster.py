@@ -6,10 +6,11 @@ import pytest
 
 from pyredis.base.quorum import majority
 from pyredis.cluster import configuration
-from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.keep_keys.stale import StaleClaims
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
+from pyredis.lab.cluster import exemptions, false_alarm_check
 from pyredis.lab.run.simulation import Simulation
 from pyredis.replication.role import Replication
 from tests.lab.losses import CLUSTER, causes, deletes, run, transaction, violation
@@ -180,7 +181,7 @@ def test_a_claim_of_the_source_within_a_node_timeout_leaves_no_owner(
     """Exempt: the same claim after a node timeout, when ``keep-keys`` no longer outbids it."""
     text = late_claim("keep-keys", heal_ms=3800)
     assert run(text + "expect owner 0 == b1").succeeded
-    monkeypatch.setattr(KeepKeys, "before_claim", lambda *_: None)
+    monkeypatch.setattr(StaleClaims, "before_claim", lambda *_: None)
     assert "no node claims the slots 0" in violation(run(text), "one-owner")
 
 
@@ -198,22 +199,43 @@ def test_a_node_takes_a_slot_although_the_transaction_has_not_assigned_it() -> N
 
 
 @pytest.mark.slow
-def test_only_the_nodes_of_a_second_cluster_need_not_agree() -> None:
+def test_only_the_nodes_of_a_second_cluster_need_not_agree(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Exempt: the cluster that a MEET founds with an erased node. Redis' rules need that."""
     text = """
         cluster 3 x 2
         nodes n
-        config *: ha-extensions all
         config *: cluster-node-timeout 500
         at 3s power-off a1
         at 3s erase a1
         at 3100ms start a1
         at 3200ms n: CLUSTER MEET 10.0.0.1 6379
-        at 6s a1: CLUSTER SETSLOT 16000 NODE {a1.id}
-        end 12s
+        end 16s
     """
     outcome = run(text)
     assert outcome.succeeded, outcome.violations[0]
     assert outcome.checks_made["one-owner"] > 1
+    monkeypatch.setattr(exemptions, "_acquainted_groups", lambda nodes: [set(nodes)])
+    assert "disagree about slots" in violation(run(text), "one-owner")
+
+
+@pytest.mark.slow
+def test_an_old_fail_flag_starts_an_election_only_by_the_rules_of_redis(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: a replica without ``fast-detection`` that finds the flag in its ``nodes.conf``."""
+    text = """
+        cluster {a1,a2} {b1} {c1}
+        config *: cluster-node-timeout 1000
+        config *: cluster-replica-validity-factor 0
+        at 3s pause a1
+        at 4900ms kill a2
+        at 5200ms resume a1
+        at 12s start a2
+        end 16s
+    """
+    assert run(text).succeeded
+    monkeypatch.setattr(false_alarm_check, "uses", lambda *_: True)
+    assert "a2 requests votes against the healthy a1" in violation(run(text), "false-alarm")
 
 
 @pytest.mark.slow

@@ -3,7 +3,7 @@
 import pytest
 
 from pyredis.lab.checks.losses import Cause
-from pyredis.replication.guard.guard import StartupGuard
+from pyredis.replication.guard.machine import Guard
 from tests.lab.losses import SYNC, causes, run, violation
 from tests.soak.planted.replication import DEFECTS
 
@@ -33,5 +33,5 @@ def test_a_copy_discards_a_write_that_another_replica_has(monkeypatch: pytest.Mo
         "at 3200ms pause b\nat 4s c: REPLICAOF a\nat 8s resume b\n"
     )
     assert Cause.RESTARTED_PRIMARY in causes(run(scenario))  # b is late, and c has newer writes.
-    monkeypatch.setattr(StartupGuard, "_has_writes", lambda guard: False)
+    monkeypatch.setattr(Guard, "_close_if_too_late", lambda guard: None)
     assert "while running as a primary" in violation(run(scenario))

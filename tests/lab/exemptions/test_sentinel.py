@@ -5,6 +5,7 @@ import pytest
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.sentinel.safeguards import adopt_no_config, allow_priority_0
 from pyredis.sentinel import configuration
+from pyredis.sentinel.extensions import addresses
 from pyredis.sentinel.model import identity
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.votes import Vote
@@ -129,6 +130,43 @@ def test_a_majority_is_left_at_the_old_address_of_the_primary() -> None:
         end 50s
     """
     assert "t names 10.0.0.1:6379, u names a" in violation(run(text), "liveness")
+
+
+MOVED_AND_DEAD = f"""
+    {SERVERS}
+    sentinels s t u
+    config s: sentinel monitor m {{a.ip}} {{a.port}} 3
+    config {{t,u}}: sentinel monitor m {{a.host}} {{a.port}} 3
+    {TIMEOUTS}
+    at 5s kill a
+    at 5s new-address a
+    at 5100ms start a
+    at 6s restart {{s,t,u}}
+    at 5100ms partition s from {{a,b}}
+    at 9s kill a
+    at 9s heal
+    end 90s
+"""
+"""The primary dies at its new address before s has followed it, and the quorum is all three."""
+
+
+@pytest.mark.slow
+@pytest.mark.xfail(strict=True, reason="as in Redis, votes name the primary by its address")
+@pytest.mark.parametrize("extensions", ["none", "all"])
+def test_a_primary_that_moves_and_dies_is_replaced_with_a_quorum_of_all(extensions: str) -> None:
+    promoted = "expect b: INFO replication contains role:master"
+    assert run(f"{MOVED_AND_DEAD}set ha-extensions {extensions}\n{promoted}").succeeded
+
+
+@pytest.mark.slow
+def test_a_sentinel_must_follow_a_moved_primary_only_while_that_runs(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Exempt: a Sentinel with ``addresses`` that stays at the old address of a dead primary."""
+    text = f"{MOVED_AND_DEAD}set ha-extensions addresses"
+    assert run(text).succeeded
+    monkeypatch.setattr(addresses, "_has_moved", lambda *_: False)
+    assert "s names 10.0.0.1" in violation(run(text.replace("at 9s kill a", "")), "liveness")
 
 
 @pytest.mark.slow

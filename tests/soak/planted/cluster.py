@@ -7,7 +7,7 @@ from pyredis.base.timers import NEVER
 from pyredis.cluster.extensions import addresses
 from pyredis.cluster.extensions.fast_detection import FastDetection
 from pyredis.cluster.extensions.full_disk import FullDisk
-from pyredis.cluster.extensions.keep_keys import KeepKeys
+from pyredis.cluster.extensions.keep_keys.kept import KeptKeys
 from pyredis.cluster.extensions.open_slots import OpenSlots
 from pyredis.cluster.model.actions import RoutesChanged
 
@@ -22,7 +22,7 @@ DEFECTS = {
     # A promoted replica forgets the open slots of its primary.
     "open-slots": partial(patch.object, OpenSlots, "on_promotion", _nothing),
     # An early claim of the target deletes the keys that have not moved.
-    "keep-keys": partial(patch.object, KeepKeys, "_mark_unfinished_migrations", _nothing),
+    "keep-keys": partial(patch.object, KeptKeys, "_mark_unfinished_migrations", _nothing),
     # A primary without an address is never flagged.
     "addresses": partial(patch.object, addresses.Addresses, "advance", lambda self: NEVER),
     # A replica copies the empty node at the address of its primary.

@@ -48,6 +48,7 @@ _CODES = {
     "did not see its primary flagged": "PRIMARY_NOT_FAILED",
     "cluster-replica-no-failover": "NO_FAILOVER",
     "too old": "DATA_TOO_OLD",
+    "too late for its manual": "PAUSE_ENDING",
     "its turn": "DELAY",
     "that would vote for it": "PRE_VOTES",
     "no majority": "NO_MAJORITY",

@@ -176,9 +176,7 @@ class ClientSlot:
 
     def _end_separation_if_settled(self) -> None:
         involved = self._involved()
-        # A primary that takes its data back from a replica may get the ledger with it.
-        may_return = any(each.parts.replication.guard.state for each in self._primaries())
-        if involved and not self._is_moving(involved) and not may_return:
+        if involved and not self._is_moving(involved):
             self.separation = None
         else:
             self._world.after(_SETTLED_POLL_US, self._end_separation_if_settled)

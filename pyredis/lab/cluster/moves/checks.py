@@ -8,8 +8,9 @@
 
 An interrupted move by keys may leave keys behind, so ``trimmed`` ignores the slots that an operator
 has named in CLUSTER SETSLOT. The extension ``keep-keys`` holds the keys of a lost slot until the
-new owner's own claim arrives. Every heartbeat has that claim, so in a cluster without faults the
-wait must end within the bound of ``one-owner`` (``liveness.py``).
+new owner's own claim arrives. Only a fault can delay it, and every heartbeat has it. So the wait
+must end within the bound of ``one-owner`` (``liveness.py``) after the last fault, unless no node
+claims the slot.
 
 It also tolerates one weakness of Redis. A replica of the source learns of a task from its primary's
 stream. If it is promoted while it knows of no running attempt, it keeps the keys of slots that have
@@ -30,7 +31,7 @@ from pyredis.cluster.migration.outcomes import (
 from pyredis.cluster.model import events, slots
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.digest import value_digest
-from pyredis.lab.cluster.checked_cluster import SLACK_US, keep_keys_of, uses
+from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
 from pyredis.lab.cluster.liveness import bounds_ms
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS
@@ -67,7 +68,7 @@ class MoveChecks:
         self._exports: defaultdict[str, list[_Export]] = defaultdict(list)  # by shard
         self._untold: defaultdict[str, int] = defaultdict(int)  # by shard: the exempt slots
         self._handed_off: dict[tuple[str, str], _Contents] = {}  # by task and source: the latest
-        self._waiting_since_us: dict[str, int] = {}  # by node: when it got unconfirmed slots
+        self._stale_since_us: dict[str, int] = {}  # by node: since when it has had stale keys
 
     def on_decision(self, node: SimClusterNode, decision: Decision) -> None:
         """Handle a decision at the moment when a node makes it."""
@@ -116,9 +117,10 @@ class MoveChecks:
 
     def check_trimmed(self) -> None:
         """Check what the primaries of a cluster that has recovered keep of the moved slots."""
-        moved = self._moved
+        moved, claimed = self._moved, 0
         for node in self._run.nodes.values() if moved else ():
             moved = slots.without(moved, node.set_slots)
+            claimed |= node.cluster.myself.slots
         if not moved:
             return
         self._run.count("trimmed")
@@ -128,32 +130,25 @@ class MoveChecks:
                 continue  # A replica has the keys of its primary, and trimming waits for a pause.
             task = node.migrations.task
             used = myself.slots | (task.slots if task is not None and task.is_running else 0)
-            unconfirmed = _unconfirmed(node) & moved
-            self._check_wait(node, unconfirmed)
-            exempt = used | self._untold[myself.shard_id] | unconfirmed
-            if stale := _contents(node, slots.without(moved, exempt)):
+            examined = moved & claimed if uses("keep-keys", node) else moved
+            stale = _contents(node, slots.without(examined, used | self._untold[myself.shard_id]))
+            if not stale:
+                self._stale_since_us.pop(node.name, None)
+            if stale and not self._may_wait(node):
                 key = _show(min(stale))
                 self._run.fail("trimmed", f"{node.name} keeps {key}, but does not own its slot")
             elif hidden := node.engine.ks.hidden_slots & myself.slots:
                 self._run.fail("trimmed", f"{node.name} hides its slots {slots.describe(hidden)}")
 
-    def _check_wait(self, node: SimClusterNode, unconfirmed: int) -> None:
-        """Fail if ``keep-keys`` has waited too long since the last fault or command."""
-        faults, now_us = self._run.faults, self._run.now_us
-        awaited = unconfirmed & node.cluster.table.owned  # Only an owner can end the wait.
-        if not awaited or faults.is_lossy:
-            self._waiting_since_us.pop(node.name, None)
-            return
-        since_us = max(self._waiting_since_us.setdefault(node.name, now_us), faults.changed_us())
-        if now_us - since_us > bounds_ms(node.engine.config)["one-owner"] * US_PER_MS + SLACK_US:
-            text = f"{node.name} still waits for a claim to slots {slots.describe(awaited)}"
-            self._run.fail("trimmed", text)
-
-
-def _unconfirmed(node: SimClusterNode) -> int:
-    """Return the slots whose keys ``keep-keys`` holds until their new owner's own claim arrives."""
-    extension = keep_keys_of(node)
-    return 0 if extension is None else extension.unconfirmed
+    def _may_wait(self, node: SimClusterNode) -> bool:
+        """Return whether ``keep-keys`` may still be waiting for the claim of the keys' owner."""
+        run, nodes = self._run, self._run.nodes.values()
+        if not uses("keep-keys", node):
+            return False
+        stale_us = self._stale_since_us.setdefault(node.name, run.now_us)
+        fault_us = max(run.faults.reliable_since_us(each, nodes) for each in nodes)
+        bound_us = bounds_ms(node.engine.config)["one-owner"] * US_PER_MS if fault_us else 0
+        return run.now_us <= max(stale_us, fault_us + bound_us) + SLACK_US
 
 
 def _contents(node: SimClusterNode, wanted: int) -> _Contents:

@@ -40,10 +40,10 @@ class Triggers:
         migrations = node.migrations
         task = migrations.task or next(iter(migrations.ended), None)
         last = self._last.get(node.name)
-        if task is None or last == (task, task.state):
+        if task is None or last == (task, state := State(task.state.wire_name)):
             return
-        self._last[node.name] = task, task.state
-        passed = _PASSED_THROUGH.get((task.operation, task.state))
+        self._last[node.name] = task, state
+        passed = _PASSED_THROUGH.get((task.operation, state))
         if passed is not None and last != (task, passed):
             self._run.on_state(node.name, task.operation, passed.value)
-        self._run.on_state(node.name, task.operation, task.state.value)
+        self._run.on_state(node.name, task.operation, state.value)
