@@ -47,7 +47,6 @@ ANSWERS = {
         "at 4s kill n1\nat 4200ms start n1\n",
         {
             "too-slow": ("4200ms", "9s", "to notice a crash"),
-            "at-the-end": ("4s kill n1\nat 4200ms", "9900ms kill n1\nat 10s", "which direction"),
             "a-replica": (" n1\n", " n2\n", "which direction"),
             "a-pause": ("kill n1\nat 4200ms start", "pause n1\nat 4200ms resume", "discard"),
         },
