@@ -216,3 +216,11 @@ def test_the_positions_of_bits_are_limited(
     assert client(*"BITRANGEINTARRAY k 0 4999 BIT ZEROS".split()) == list(range(5000))
     assert b"read it with LIMIT" in client(*"BITRANGEINTARRAY k 0 5000 BIT ZEROS".split())
     assert client(*"BITRANGEINTARRAY k 0 -1 ZEROS LIMIT 4999".split()) == list(range(5000))
+
+
+@pytest.mark.parametrize("size", [0, 1, 7, 300, 9000])
+def test_an_approximate_union_counts_like_a_hyperloglog(client: EngineClient, size: int) -> None:
+    client("PFADD", "counter", *range(size))
+    client("SADD", "a", *range(size))
+    client("SADD", "b", *range(size // 2))
+    assert client("SUNIONCARD", 2, "a", "b", "APPROX") == client("PFCOUNT", "counter")

@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from pyredis.commands.data.field_ttl_args import parse_expire, parse_fields, time_ms
+from pyredis.data.datatypes.field_ttls import deadlines_of
 from pyredis.data.keyspace.field_expiry import KINDS, remove_expired
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.keyed import Keyed
@@ -175,8 +176,7 @@ def report_ttls(
     # As in Redis, the TTL commands of hashes miss a field one millisecond before HGET does.
     past_ms = ctx.ks.now_ms if cls is Hash else ctx.ks.now_ms - 1
     replies: list[Reply] = []
-    for field in fields:
-        when_ms = value.deadline(field)
+    for field, when_ms in zip(fields, map(deadlines_of(value).get, fields), strict=True):
         if when_ms is None:
             replies.append(NO_TTL if field in value else NO_FIELD)
         elif when_ms <= past_ms and not ctx.ks.ignore_expiry:

@@ -13,7 +13,7 @@ or stored member keeps its TTL. As in Redis, SREM and SCARD count expired member
 
 import sys
 from collections.abc import Callable, Iterable, Sequence
-from itertools import batched, chain, islice
+from itertools import chain, islice
 from typing import Final
 
 from pyredis.commands.args import INT64_MAX, integer_in, positive, syntax_error
@@ -38,7 +38,6 @@ from pyredis.protocol.specs.registry import CommandGroup, counted, first, span
 command = CommandGroup("set", acl="set")
 
 _SREM_MAX: Final = 1024  # members in one propagated SREM
-_ESTIMATE_EVERY: Final = 4096  # members that APPROX adds before it looks at the limit again
 _DRAW_COST: Final = (
     "O(N) to draw N members: O(1) each. The first draw from a large set also indexes all its "
     "members."
@@ -472,7 +471,8 @@ def sunioncard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
     keys, limit, estimates = _parse_counting(numkeys, args, may_estimate=True)
     sets = dict.fromkeys(_sets(ctx, keys))
     if estimates:
-        return min(limit, _estimate(ctx, sets, limit))
+        members = chain.from_iterable(each.members for each in sets)
+        return min(limit, hll.count_distinct(members, limit))
     if max(map(len, sets)) >= limit:
         return limit
     found: set[bytes] = set()
@@ -481,19 +481,6 @@ def sunioncard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
         if len(found) >= limit:
             return limit
     return len(found)
-
-
-def _estimate(ctx: Context, sets: Iterable[Set], limit: int) -> int:
-    """Count distinct members with a HyperLogLog, and stop once that has reached ``limit``."""
-    sketch = hll.empty()
-    members = chain.from_iterable(each.members for each in sets)
-    estimate = 0
-    for batch in batched(members, _ESTIMATE_EVERY, strict=False):
-        hll.add_all(sketch, batch, ctx.config.hll_sparse_max_bytes)
-        estimate = hll.cardinality(sketch)
-        if estimate >= limit:
-            break
-    return estimate
 
 
 @command(

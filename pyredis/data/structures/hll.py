@@ -38,8 +38,8 @@ trailing VALs; a truncated XZERO is corrupt; and an infinite estimate becomes th
 import re
 from binascii import a2b_base64, b2a_base64
 from bisect import bisect_right
-from collections.abc import Sequence
-from itertools import groupby
+from collections.abc import Iterable, Sequence
+from itertools import batched, groupby
 from math import inf, isqrt, sqrt
 from struct import Struct, unpack
 from typing import Final
@@ -451,6 +451,28 @@ def cardinality(value: Bytes) -> int:
     if len(found) + _span_of_xzeros(parts[1::2]) != REGISTERS:
         raise Corrupt
     return estimate(found)
+
+
+def count_distinct(elements: Iterable[bytes], limit: int) -> int:
+    """Estimate the number of distinct elements, and stop soon after that has reached ``limit``.
+
+    Nothing is stored, so the registers need no encoding: a dict has those that are not 0.
+    """
+    ranks: dict[int, int] = {}
+    counts = [REGISTERS] + [0] * _RANK_MAX  # of the registers that have each rank
+    found = 0
+    for page in batched(elements, _PAGE, strict=False):
+        for h in _hash_page(page):
+            old = ranks.get(h & REGISTERS - 1, 0)
+            if not h & _RANK_BITS[old]:
+                index, rank = _placed(h)
+                ranks[index] = rank
+                counts[old] -= 1
+                counts[rank] += 1
+        found = _estimate_counts(counts)
+        if found >= limit:
+            break
+    return found
 
 
 class Union:
