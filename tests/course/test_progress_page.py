@@ -201,6 +201,21 @@ def test_the_keyboard_opens_the_sections_and_closes_the_whole_viewer(page: Any) 
     assert page.locator(":focus").first.get_attribute("aria-label") == "Section"
 
 
+def test_a_longer_lesson_keeps_the_progress_before_its_change(page: Any, tmp_path: Path) -> None:
+    advance_to(visit(page, "lesson/own"), "question")
+    page.get_by_role("radio", name="No").check()
+    watch(page)
+    page.get_by_label("Section").select_option("Recap")
+    page.wait_for_selector(".end")
+    addition = LESSON[LESSON.index("```scenario") : LESSON.index("## Repair")]
+    longer = LESSON.replace("## Recap", f"## More\n\n{addition.replace('pair', 'more')}## Recap")
+    (tmp_path / "lessons/own.md").write_text(longer)
+    advance_to(visit(page, "lesson/own"), "question")
+    assert page.get_by_role("radio", name="No").is_enabled()
+    page.get_by_label("Section").select_option("Recap")
+    assert "Right predictions: 1 of 1." in page.inner_text(".end")
+
+
 def test_progress_of_the_last_release_opens(page: Any) -> None:
     stored = json.loads((Path(__file__).parent / "stored_progress.json").read_text("utf-8"))
     page.evaluate("(stored) => { Object.assign(localStorage, stored); }", stored)
@@ -214,3 +229,9 @@ def test_progress_of_the_last_release_opens(page: Any) -> None:
     assert "Right predictions: 1 of 1." in visit(page, "lesson/commit-rule").inner_text(".end")
     lines = visit(page, "lesson/consensus-costs").get_by_label("Your lines")
     assert lines.input_value() == "at 2s switch"
+    # This lesson has got more blocks since. Its place is the last screen that both versions have.
+    assert status(page, "The primary that comes back empty") == "done"
+    wait_for_step(visit(page, "lesson/empty-restart"))
+    assert page.get_by_label("Section").input_value() == "Repair it"
+    page.get_by_label("Section").select_option("Recap")
+    assert "Right predictions: 2 of 3." in page.inner_text(".end")
