@@ -4,6 +4,9 @@ If it is invoked under the name of a Redis program, for example through a symbol
 ``redis-cli``, it behaves as that program.
 """
 
+# Python 3.15 imports these on first use. Only a failure needs them.
+__lazy_modules__ = ['pyredis.protocol.client.blocking', 'pyredis.tools.console']
+
 import gc
 import importlib
 import io

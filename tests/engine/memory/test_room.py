@@ -17,6 +17,7 @@ from pyredis.modules import numerics
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Listener, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock
+from tests.support.payloads import needs_liblzf
 
 LIMIT = 1_000_000
 KEYS = 2000
@@ -114,7 +115,8 @@ DERIVED = [
     ("zset", "GEOSEARCHSTORE k source FROMLONLAT 0 0 BYRADIUS 30000 km"),
     ("string", "BITOP NOT k source"),
     ("string", "COPY source k REPLACE"),
-    ("string", "RESTORE k 0 PAYLOAD REPLACE"),
+    # Uncompressed, the request itself would be too large.
+    pytest.param("string", "RESTORE k 0 PAYLOAD REPLACE", marks=needs_liblzf),
 ]
 
 
