@@ -5,7 +5,7 @@ If it is invoked under the name of a Redis program, for example through a symbol
 """
 
 # Python 3.15 imports these on first use. Only a failure needs them.
-__lazy_modules__ = ['pyredis.protocol.client.blocking', 'pyredis.tools.console']
+__lazy_modules__ = ["pyredis.protocol.client.blocking", "pyredis.tools.console"]
 
 import gc
 import importlib
