@@ -180,7 +180,7 @@ def test_a_jump_of_the_clock_acts_like_real_time_and_ends_with_its_test(pyredis_
                         ages.pop(key, None)
                     elif step < 0.3:
                         if step < 0.15:
-                            server.faults.fail_next("LOADING wait", command="EVALSHA")
+                            server.faults.fail_next("LOADING wait", key="cache:not stored")
                             cache.get("not stored")
                         tick(60)
                         ages = {name: age + 60 for name, age in ages.items() if age < 40}
