@@ -200,8 +200,10 @@ class Acts:
         before, is_same = server.data, not server.served or settings == server.settings
         server.start(settings, self.pair.switches)
         self.pair.is_routine &= is_same and list(server.outcomes) == [before]
-        is_bare = not server.saves and not server.has_aof
-        if "no-guard" in settings or (is_bare and server is self.pair.replica) or not is_same:
+        # A replica offers nothing after a restart without persistence. And if its keys were the
+        # same at an earlier time, they do not show whether it still has every write.
+        is_unsure = not (server.saves or server.has_aof) or before in self.pair.earlier[before]
+        if "no-guard" in settings or (is_unsure and server is self.pair.replica) or not is_same:
             self.pair.release()
         if server.has_aof and any(b"FLUSHALL" in part for part in folder.aof_parts(server.files)):
             server.snapshots.add(EMPTY)  # Redis saves even if it only replays that command.
@@ -236,7 +238,7 @@ class Acts:
 
     def _away(self, _: Server) -> None:
         self.machines.suspend(self.pair.replica.name, is_suspended=True)
-        self.pair.replica.is_away = True
+        self.pair.replica.is_away, self.pair.replica.away_s = True, self.machines.now_s
         if self.pair.primary.is_up:
             self._command(self.pair.primary, "CLIENT", "KILL", "TYPE", "replica")
 
@@ -244,6 +246,8 @@ class Acts:
         replica = self.pair.replica
         self.machines.suspend(replica.name, is_suspended=False)
         replica.is_away = False
+        absence_s = self.machines.now_s - replica.away_s  # in which it could not call fsync
+        replica.served = [(time_s + absence_s, data) for time_s, data in replica.served]
 
     def _failover(self, _: Server) -> None:
         self.pair.is_routine &= self.pair.is_linked
@@ -273,7 +277,7 @@ class Acts:
         own = server.past
         if part == "folder":
             has_data = any(name.startswith((SNAPSHOT, AOF)) for name in files)
-            server.past = replace(past, is_lost=not has_data)
+            server.past = replace(past, is_lost=past.is_lost or not has_data)
         elif part == "overlay":
             server.past = Past(
                 own.without_promise().unsaved + past.unsaved,

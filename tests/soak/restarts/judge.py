@@ -196,7 +196,9 @@ class Judge:
         """Judge a server's files. ``end`` is what has ended its process, if that has ended."""
         files = self.machines.files(server.name)
         has_ended = server.is_up and not self.machines.is_up(server.name)
-        cut_s = self.machines.now_s if has_ended and end.endswith("cut") else None
+        cut_s = None
+        if has_ended and end.endswith("cut"):
+            cut_s = server.away_s if server.is_away else self.machines.now_s
         if has_ended and end == "stop" and server.saves:
             server.snapshots = {server.data}
         elif has_ended and end.startswith("crash"):
@@ -248,8 +250,8 @@ class Judge:
                 server.interrupted = server.settings, server.outcomes
         else:
             raise ViolationError(Rule.REFUSED, f"{server.name} exits")
-        if any(name == SNAPSHOT or name.startswith(AOF) for name in files) and server.served:
-            server.past = replace(server.past, is_lost=False)
+        if "no-guard" in server.settings:  # Without a record, a folder without data looks lost.
+            server.past = replace(server.past, is_lost=True)
         if server is pair.primary:
             is_guarded = all("no-guard" not in each.settings for each in pair.servers.values())
             pair.owed = server.outcomes if pair.is_in_step and is_guarded else {}

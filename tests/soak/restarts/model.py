@@ -109,6 +109,7 @@ class Server:
 
     is_up: bool = False
     is_away: bool = False
+    away_s: float = 0  # since when
     settings: frozenset[str] = frozenset()
     journal: Journal = Journal.NO
     began_journal: bool = False  # at its start, and no CONFIG SET has ended it
@@ -168,7 +169,8 @@ class Server:
         past, gap = self.past, self.past.gap
         if past.crashed_on - {(self.name, self.boots)}:
             gap = gap or Gap.REBOOT
-        self.past = replace(past, gap=gap if self.base in past.bases else None)
+        is_lost = past.is_lost and EMPTY in self.outcomes
+        self.past = replace(past, gap=gap if self.base in past.bases else None, is_lost=is_lost)
 
     def _loaded(self, switches: Switches) -> Outcomes:
         on_redis = exactly(self.on_redis())
