@@ -34,6 +34,7 @@ _FLUSH = (
 )
 _NEW_DUMP = "remove c *; alone c; add c big 200 10000; stop c; backup c; "
 _RESTORE = "stop a; restore a dump.rdb; start a; "
+_LOSS = "add a old 5000; kill a; remove a *; start a; look a"
 _NO_JOURNAL = "start a no-journal; start b; "
 
 CASES = (
@@ -136,7 +137,8 @@ CASES = (
         "refused-start",
         PAIR,
         "alone c; add c old 100; stop c; backup c; start a aof; add a new 100; stop a; "
-        "damage a new 10; restore a dump.rdb; refuse a aof; remove a appendonlydir; start a; look a",
+        "damage a new 10; restore a dump.rdb; refuse a aof; remove a appendonlydir; start a; "
+        "look a",
         "unchanged, old=100",
     ),
     Case(
@@ -218,8 +220,17 @@ CASES = (
     ),
     Case(
         "lost-folder",
-        (*NO_CLUSTER, *SECURE, *MIXED),
-        f"{_BOTH}add a old 5000; kill a; remove a *; start a; look a",
+        (*NO_CLUSTER, *SECURE),
+        f"{_BOTH}{_LOSS}",
+        "old=5000",
+        "empty",
+    ),
+    # Redis cannot say where its keys are from, so only a failover saves them.
+    Case("lost-folder-of-a-mixed-pair", PAIR, f"start a; start b redis; {_LOSS}", "empty"),
+    Case(
+        "lost-folder-of-a-mixed-group",
+        ("sentinel",),
+        f"start a; start b redis; sleep 2; {_LOSS}",
         "old=5000",
         "empty",
     ),

@@ -185,7 +185,8 @@ class Stage:
                 return False
             if (primary := infos.get(info.get("master_port", ""))) and not _follows(info, primary):
                 return False
-        return True
+        # After a failover, the Sentinel needs some seconds to demote the old primary.
+        return not self._sentinel or sum(each["role"] == "master" for each in infos.values()) <= 1
 
     # Roles
 

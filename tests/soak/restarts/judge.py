@@ -225,12 +225,15 @@ class Judge:
     def _judge_failed_start(self, server: Server, files: Files) -> None:
         if not (server.has_aof and (server.is_full or folder.is_aof_damaged(server.files))):
             raise ViolationError(Rule.REFUSED, f"{server.name} does not start")
-        if files != server.files:
-            changed = {name for name, _ in files.items() ^ server.files.items()}
-            # Redis, too, leaves the beginnings of an AOF on a full disk, and cuts off a torn end.
-            if not (server.is_full and all(name.startswith(AOF) for name in changed)):
-                detail = f"a failed start of {server.name} changes {sorted(changed)}"
-                raise ViolationError(Rule.DESTROYED, detail)
+        # A lock holds no data. On a full disk Redis, too, leaves the beginnings of an AOF.
+        changed = {
+            name
+            for name, _ in files.items() ^ server.files.items()
+            if not name.endswith(".lock") and not (server.is_full and name.startswith(AOF))
+        }
+        if changed:
+            detail = f"a failed start of {server.name} changes {sorted(changed)}"
+            raise ViolationError(Rule.DESTROYED, detail)
         server.is_up = False
         if server is self.pair.primary:
             self.pair.release()
