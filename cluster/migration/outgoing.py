@@ -17,7 +17,7 @@ from pyredis.cluster.migration.outcomes import Channel
 from pyredis.cluster.migration.source import SNAPSHOT_FAILED
 from pyredis.cluster.migration.task import State
 from pyredis.cluster.model.slots import contains, slot_of
-from pyredis.persistence.loading import key_delay_us
+from pyredis.persistence.delays import key_delay_us
 from pyredis.protocol.requests import RequestReader
 from pyredis.protocol.resp import encode_command
 from pyredis.replication.attached_replica import AttachedReplica, Phase

@@ -91,7 +91,8 @@ class DataFiles:
 
     def _keep_old_files(self, file: RdbFile, *winners: Position | None) -> Label:
         """Keep a snapshot and its journal unless a winner contains them; return its label."""
-        disk, kept, label = file.disk, self._saver.kept, Label()
+        disk, kept = file.disk, self._saver.kept
+        label = Label()
         is_foreign = self._config.save and not self.journal.is_ours
         journal = journal_files.all_files(file) if is_foreign else []
         with contextlib.suppress(OSError):  # A file that cannot be read cannot be kept.

@@ -10,6 +10,7 @@ function libraries are loaded, and finally the data is installed.
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from pyredis.persistence.delays import key_delay_us
 from pyredis.persistence.functions import Policy
 from pyredis.persistence.rdb.dataset import NEVER, Dataset, Loader
 from pyredis.persistence.rdb.format import (
@@ -268,14 +269,6 @@ def log_summary(engine: Engine, dataset: Dataset) -> None:
     if skipped:
         counts += f", empty keys skipped: {len(skipped)}"
     engine.log("notice", f"Done loading RDB, {counts}.")
-
-
-def key_delay_us(setting: int) -> float:
-    """Return the delay for each key under key-load-delay or rdb-key-save-delay.
-
-    A negative setting -n stands for one n-th of a microsecond.
-    """
-    return setting if setting >= 0 else -1 / setting
 
 
 def progress_line(percent: float, keys: int, loaded_bytes: int, seconds: float) -> str:

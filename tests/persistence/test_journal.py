@@ -199,3 +199,13 @@ def test_a_crash_at_any_disk_operation_loses_no_acknowledged_write(seed):
         else:
             assert count > len(plan)
             break
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_a_power_cut_brings_back_no_part_that_continues_an_older_snapshot(seed):
+    server = saved_and_changed()
+    backup = server.disk.files()["dump.rdb"]
+    server("SAVE")
+    server.disk.power_cut(random.Random(seed))
+    server.disk.overwrite("dump.rdb", backup)
+    assert start(server)("GET", "a") == b"saved"

@@ -26,7 +26,7 @@ def test_the_record_exists_only_with_replication_and_the_guard() -> None:
     assert not primary.disk.exists(RECORD)
 
 
-@pytest.mark.parametrize("text", [b"", b"[1]", b'{"replicas": 2}', b'{"other": 1}', b"\xff"])
+@pytest.mark.parametrize("text", [b"[1]", b'{"replicas": 2}', b'{"other": 1}', b"\xff"])
 def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes) -> None:
     group, primary, _ = group_of(1)
     digest = fill(primary)

@@ -47,7 +47,6 @@ FOREIGN_TEXTS = {
     "pyredis/local/foreign.py:_redis_version",  # redis-server --version
     "pyredis/modules/json/text.py:_syntax_problem",  # json
     "pyredis/lab/scenario/conditions.py:_require_cluster_event",  # Redis' log
-    "pyredis/tools/up/snapshots.py:_REPORT",  # Redis' log
     "pyredis/testbed/logs.py:_FOLLOWS",  # Redis' log
     "pyredis/testbed/logs.py:_LINK_UP",  # Redis' log
     "pyredis/testbed/logs.py:_LINK_DOWN",  # Redis' log

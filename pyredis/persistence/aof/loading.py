@@ -33,6 +33,7 @@ from pyredis.engine.context import PreservedContext
 from pyredis.engine.sessions.session import Session
 from pyredis.persistence.aof import position
 from pyredis.persistence.aof.syntax import Malformed, Truncated, parse_item
+from pyredis.persistence.delays import key_delay_us
 from pyredis.persistence.labels import as_fields, chunks_of, position_in
 from pyredis.persistence.loading import (
     REPORT_INTERVAL_NS,
@@ -40,7 +41,6 @@ from pyredis.persistence.loading import (
     LoadError,
     Loading,
     eta_s,
-    key_delay_us,
     log_summary,
     progress_line,
 )

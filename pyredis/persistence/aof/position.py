@@ -16,7 +16,7 @@ import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.position import Position, parse
+from pyredis.persistence.position import UNWRITTEN, Position, parse
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
@@ -36,11 +36,14 @@ class PositionNotes:
         self.has_stream: Callable[[], bool] = lambda: False
         self.is_behind = False  # there are commands after the last annotation
         self._history = ""  # the ID in the last annotation of this file
+        self._before = UNWRITTEN  # the position at which this file began
         self._is_private = False  # no replica has had any of that history since
 
     def begin_file(self) -> None:
         """Let the next annotation have the whole position."""
-        self._history, self._is_private, self.is_behind = "", False, False
+        self._history = ""
+        self._before = self.source() or UNWRITTEN
+        self._is_private = self.is_behind = False
 
     def append(self, buffer: list[bytes], *, is_fresh: bool, is_copied: bool = False) -> None:
         """Add annotations to the write buffer, if one is due or the data is being copied.
@@ -52,14 +55,16 @@ class PositionNotes:
         if not (is_due and self.is_behind) or (position := self.source()) is None:
             return
         if position.history != self._history:
-            if has_stream and is_fresh:
+            if has_stream and is_fresh and position.history != self._before.history:
                 # If a power cut tears this batch, what is left must count in the new history.
                 start = position.forks[0][1] if position.forks else 0
                 buffer.insert(0, annotation(position._replace(offset=start)))
             buffer.append(annotation(position))
         else:
             buffer.append(b"#AT:%d\r\n" % position.offset)
-        self._history, self._is_private, self.is_behind = position.history, not has_stream, False
+        self._history = position.history
+        self._is_private = not has_stream
+        self.is_behind = False
 
 
 def annotation(position: Position) -> bytes:
@@ -83,14 +88,17 @@ def with_further_writes(position: Position | None) -> Position | None:
 
 def scan(disk: Disk, name: str) -> tuple[Position | None, bool]:
     """Return a file's last annotation, and whether commands follow it. Raises OSError."""
-    position, has_more, data = None, False, b"\n"
+    position = None
+    has_more = False
+    data = b"\n"
     with contextlib.closing(disk.open(name)) as file:
         while chunk := file.read(CHUNK_BYTES):
             data = data[-_LINE_MAX_BYTES:] + chunk
             end = len(data) - len(chunk) - 1
             for start in sorted(_last_line(data, each) for each in (_WHOLE, _OFFSET)):
                 if start and (found := noted(position, data, start)):
-                    position, has_more, end = found, False, start
+                    position, end = found, start
+                    has_more = False
             has_more = has_more or data.find(b"\n*", end) >= 0
     return position, has_more
 

@@ -6,7 +6,7 @@ Where the disk is not the cause, a rewrite does that at once.
 """
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.hooks import BeforeReplyOrder
@@ -91,7 +91,7 @@ class Journal:
         assert self._snapshot is not None
         disk = self._snapshot.disk
         self.is_ours = True
-        remove_all(disk, [each for each in files.all_files(self._snapshot) if each not in chain])
+        self._delete_all_but(chain)
         if not self._is_wanted:
             return
         with self._pausing_on_error():
@@ -124,11 +124,15 @@ class Journal:
         """Stop writing, and delete the files."""
         self.close()
         if self._snapshot is not None and self.is_ours:
-            disk, names = self._snapshot.disk, files.all_files(self._snapshot)
-            remove_all(disk, names)
-            if names:
-                with contextlib.suppress(OSError):
-                    disk.sync_directory()
+            self._delete_all_but(())
+
+    def _delete_all_but(self, needed: Container[str]) -> None:
+        """Delete files durably. One that came back could continue an older snapshot again."""
+        assert self._snapshot is not None
+        if names := [each for each in files.all_files(self._snapshot) if each not in needed]:
+            remove_all(self._snapshot.disk, names)
+            with contextlib.suppress(OSError):
+                self._snapshot.disk.sync_directory()
 
     def finish(self, *, removes: bool) -> None:
         """End the journal, because the process exits."""
@@ -282,10 +286,7 @@ class Journal:
             return
         states = list(self._parts)
         self._parts = {each: self._parts[each] for each in states[states.index(name) :]}
-        needed = {*self._parts.values(), files.base(snapshot) if is_rewrite else ""}
-        remove_all(
-            snapshot.disk, [each for each in files.all_files(snapshot) if each not in needed]
-        )
+        self._delete_all_but({*self._parts.values(), files.base(snapshot) if is_rewrite else ""})
         with self._pausing_on_error():
             if self._parts[name] != (first := files.first_part(snapshot)):
                 snapshot.disk.rename(self._parts[name], first)

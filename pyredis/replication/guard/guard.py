@@ -135,7 +135,8 @@ class StartupGuard:
                 replica.answer_later(self._engine, b"-%b" % self._refusal("NOMASTERLINK").text)
 
     def _on_state_change(self) -> None:
-        engine, recorder, state = self._engine, self.recorder, self._machine.state
+        engine, recorder = self._engine, self.recorder
+        state = self._machine.state
         if state is not State.COPYING:
             self.take_back.stop()
         if state in SERVING:

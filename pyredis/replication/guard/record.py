@@ -6,7 +6,8 @@ the file does, so a slow disk cannot delay a failover.
 
 A last line such as ``complete 6f1c...`` says that the data files have every write, unless the
 machine has booted since; that is its boot ID. After an orderly stop it is ``complete stopped``.
-Removing that line needs no space, so it works when a full disk makes the files incomplete.
+Removing that line needs no space, so it works when a full disk makes the files incomplete. If a
+stop cannot be recorded, the file is emptied, which means the same.
 """
 
 from contextlib import closing, suppress
@@ -44,6 +45,8 @@ class Record(NamedTuple):
 
 def _parse(text: bytes) -> Record:
     """Return the last whole version. Raises ValueError, TypeError or RecursionError."""
+    if not text:
+        return Record(complete=STOPPED)
     # A power cut or a full disk can tear a line, which then has no end.
     lines = [line for line in text.splitlines() if line.endswith(b"}")] or [text]
     fields = dict(load("json").loads(lines[-1]))
@@ -117,6 +120,9 @@ class RecordFile:
             self._write(disk, record, replaces=not was_current or _is_urgent(before, record))
             self._is_current = True
         except (OSError, StoreError) as error:
+            if record.complete == STOPPED:
+                with suppress(OSError), closing(disk.create(self._name)) as output:
+                    output.sync()
             if not self._has_warned:
                 self._has_warned = True
                 cause = error.__cause__ or error

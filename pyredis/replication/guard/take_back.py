@@ -55,7 +55,8 @@ class TakeBack:
             f"This node has lost data in a restart, and copies it back from {replica.name}. "
             "To discard that data instead, start this node with startup-guard no.",
         )
-        self.source, self.position, self._loading = replica, position, Loading(self._loader)
+        self.source, self.position = replica, position
+        self._loading = Loading(self._loader)
         self._undoes_writes = undoes_writes
         if self._is_sent_by(replica.session):
             replica.answer_later(engine, b"+" + REQUEST)
@@ -133,7 +134,8 @@ class TakeBack:
 
     def stop(self) -> None:
         """Close the connections of the copy, if there is one, and discard what it has read."""
-        source, self.source, self._loading = self.source, None, None
+        source = self.source
+        self.source = self._loading = None
         if source is not None:
             self._replication.perform(self._replication.replica.unfollow())
             self._engine.close(source.session, "now")
