@@ -13,6 +13,7 @@ from pyredis.lab.quantities import AmbiguousError, read_answer
 from pyredis.lab.scenario.model import ScenarioError
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.render import render
+from pyredis.lab.web.editing import extend
 
 GROUP = """nodes n1 n2 n3
 sentinels s1
@@ -57,6 +58,10 @@ def test_a_scenario_reads_what_people_type(typed: str, plain: str) -> None:
 )
 def test_data_stays_as_it_is(line: str) -> None:
     assert line in read(line)
+
+
+def test_the_sandbox_extends_an_end_in_any_spelling() -> None:
+    assert extend("nodes a\nEnd 2,5 Seconds  # soon\n") == "nodes a\nend 12.5s  # soon\n"
 
 
 def test_names_that_differ_only_in_capitals_stay_apart() -> None:

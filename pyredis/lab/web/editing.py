@@ -92,7 +92,7 @@ def add_client(text: str, time_us: int) -> str:
 def extend(text: str, times: int = 1) -> str:
     """Make the run ten seconds longer, or several times that."""
     end = f"end {_time(parse_scenario(text).end_us + times * _EXTENSION_US)}"
-    text, found = re.subn(r"(?m)^[ \t]*end[ \t]+[\w.]+", end, text)
+    text, found = re.subn(r"(?mi)^[ \t]*end[ \t][^#\n]*[^#\s]", end, text)
     return text if found else f"{text.rstrip()}\n{end}\n"
 
 
