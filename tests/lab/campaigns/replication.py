@@ -45,7 +45,7 @@ from pyredis.lab.scenario.network_settings import (
 )
 from pyredis.lab.scenario.render import with_steps
 from pyredis.lab.world.world import US_PER_MS, US_PER_S, World
-from tests.lab.campaigns.slowness import slow_period, slow_replica
+from tests.lab.campaigns.slowness import longest_stall_us, slow_period, slow_replica
 
 _NAMES: Final = "abcde"
 _FAULTS_FROM_US: Final = 1500 * US_PER_MS
@@ -76,7 +76,8 @@ def random_scenario(seed: int) -> Scenario:
     )
     config = tuple(NodeDirective(*each) for each in _config(nodes, rng))
     fault_free_us = end_us + US_PER_S // 2
-    bound_us = _bound_us(config, count)
+    slowness = list(slow_period(seed, nodes, _FAULTS_FROM_US, end_us))
+    bound_us = longest_stall_us(slowness) + _bound_us(config, count)
     scenario = Scenario(
         source=f"campaign, seed {seed}",
         title=f"campaign {seed}",
@@ -95,7 +96,7 @@ def random_scenario(seed: int) -> Scenario:
     )
     steps = [
         *_operations(nodes, rng, end_us),
-        *slow_period(seed, nodes, _FAULTS_FROM_US, end_us),
+        *slowness,
         *(Step(fault_free_us, Start(node)) for node in nodes),
         *_repair(nodes, rng, fault_free_us + bound_us + US_PER_S // 2),
     ]

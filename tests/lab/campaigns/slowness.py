@@ -3,7 +3,7 @@
 They are drawn from random numbers of their own, so that they change no other choice of a seed.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from pyredis.lab.scenario.actions.disk import SlowDisk
@@ -13,6 +13,7 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import US_PER_MS, World
 
 _BYTES_PER_S: Final = (1_000, 5_000, 20_000, 125_000)
+_SYNCS_IN_A_ROW: Final = 5  # of a start that creates an AOF
 _SYNC_MS: Final = (30, 100, 500, 1500)
 _KEYS: Final = 50
 
@@ -36,6 +37,12 @@ def slow_period(seed: int, servers: tuple[str, ...], start_us: int, end_us: int)
         for server in some_servers():
             yield Step(early_time_us(), SlowDisk(server, sync_us))
             yield Step(end_us, SlowDisk(server, 0))
+
+
+def longest_stall_us(steps: Iterable[Step]) -> int:
+    """Return for how long a server may still wait for its disk after these steps have ended."""
+    durations = (step.action.duration_us for step in steps if isinstance(step.action, SlowDisk))
+    return _SYNCS_IN_A_ROW * max(durations, default=0)
 
 
 def slow_replica(seed: int) -> Scenario:
