@@ -33,5 +33,5 @@ def test_a_copy_discards_a_write_that_another_replica_has(monkeypatch: pytest.Mo
         "at 3200ms pause b\nat 4s c: REPLICAOF a\nat 8s resume b\n"
     )
     assert Cause.RESTARTED_PRIMARY in causes(run(scenario))  # b is late, and c has newer writes.
-    monkeypatch.setattr(Guard, "_close_if_too_late", lambda guard: None)
+    monkeypatch.setattr(Guard, "_is_too_late", lambda guard: False)
     assert "while running as a primary" in violation(run(scenario))
