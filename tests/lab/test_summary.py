@@ -216,7 +216,7 @@ def test_a_moment_says_nothing_of_how_its_outage_ends(time_us: int, expected: st
 @pytest.mark.parametrize(
     ("totals", "expected"),
     [
-        ({"losses_known": False}, "unknown, since no primary is reachable"),
+        ({"losses_known": False}, "unknown, since no primary could be asked at the end"),
         (
             {"acknowledged": 0},
             "nothing to count, since no client has counted an acknowledged write",

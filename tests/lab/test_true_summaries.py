@@ -66,6 +66,23 @@ def test_the_checker_compares_the_reason_for_a_full_sync_with_the_log() -> None:
         assert [*checker.check([line.replace(old, new) for line in summary])]
 
 
+@pytest.mark.parametrize(
+    ("lines", "told"),
+    [
+        ("", "so erased its 10 "),
+        ("set defaults pyredis; ", "from n2, and has 10 "),
+        ("set defaults pyredis; set save 60 1; ", "snapshot, and has 10 "),
+    ],
+)
+def test_the_checker_counts_the_writes_that_a_crash_costs(lines: str, told: str) -> None:
+    crash = case(
+        f"{PAIR}{lines}load w1 to n1 rate 5 until 3s; at 4s kill n1; at 5s start n1; end 7s"
+    )
+    checker, summary = SummaryChecker(crash), tell(crash).summary
+    assert [*checker.check(summary)] == []
+    assert [*checker.check([line.replace(told, told.replace("10", "9")) for line in summary])]
+
+
 @pytest.mark.slow
 def test_the_checker_compares_an_address_that_belongs_to_no_node() -> None:
     misled = case(f"{GROUP}config n2: replica-announce-ip 192.0.2.7; end 3s")

@@ -37,10 +37,21 @@ EventType = Literal[
     "message",
     "why",
     "link",
+    "data",
+    "role",
+    "loss",
     "lock",
     "print",
     "process",
     "violation",
+]
+
+DataChange = Literal[
+    "incomplete",  # a server has started without data that it had
+    "erased",  # a full sync has replaced data that its source lacks
+    "replayed",  # a start has loaded a journal
+    "taken-back",  # a primary has copied the data of a replica
+    "kept",  # data that is about to be replaced has moved into the folder ``kept``
 ]
 
 ProcessStatus = Literal["up", "down", "paused"]
@@ -110,6 +121,7 @@ class Event(TypedDict):
     manual: NotRequired[bool]  # whether an operator has requested the failover
     until: NotRequired[int]  # the end of a client's lease, by its own count
     status: NotRequired[ProcessStatus]
+    change: NotRequired[DataChange]  # what has happened to a server's data (``fates.py``)
     kind: NotRequired[str]  # the name of the check that failed
 
 
@@ -121,6 +133,9 @@ EVENT_KEYS: Final[dict[EventType, tuple[str, ...]]] = {
     "message": ("to", "arrived", "name", "fields"),
     "why": ("group", "lines", "unmet", "manual"),
     "link": (),
+    "data": ("change", "fields"),
+    "role": (),  # a real primary has become a replica
+    "loss": (),  # a client of real servers has found that writes are missing
     "lock": ("until",),
     "print": (),
     "process": ("status",),
@@ -309,7 +324,7 @@ class Totals(TypedDict):
 
     acknowledged: int  # writes
     has_mix: bool  # whether a client also sent other commands, which are not counted
-    losses_known: bool  # False if real processes had no primary to read the writes from
+    losses_known: bool  # False if real processes could not be asked for the writes at the end
     longest_outage: int  # it may be too short to be in ``Story.outages``
     load_end: int  # when the last client stopped
     caches: list[CacheTotals]
@@ -379,6 +394,7 @@ class Story(TypedDict):
     seed: int
     kind: Deployment
     scenario: str  # as text, with random faults expanded
+    given: NotRequired[str]  # the scenario in its user's words, and options that change the servers
     view: list[str]  # the parts of the picture that the scenario chooses, if it does
     actors: list[str]  # its named connections, such as alice in "n1/alice: PING"
     has_expectations: bool

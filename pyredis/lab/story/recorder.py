@@ -29,6 +29,7 @@ from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.data import DataSampler, acknowledgements, client_state
 from pyredis.lab.story.decisions import to_record
+from pyredis.lab.story.fates import FateRecorder
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
@@ -152,6 +153,7 @@ class _Recorder(StoryBuilder):
         super().__init__(self._journal, run.scenario.kind, run.kind.narrator)
         replicating = run.nodes.values() if self._narrator.has_streams else ()
         self._syncs = SyncRecorder(self._journal, replicating)
+        self._fates = FateRecorder(self._journal, replicating, run.clients.values())
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator, self._syncs)
         self._step_events: dict[Action, int] = {}  # the ID of each action's latest event
         self._data = DataSampler(has_streams=self._narrator.has_streams)
@@ -223,6 +225,8 @@ class _Recorder(StoryBuilder):
             case ["up" | "pause" | "resume" as change, name, *_]:
                 self._add_status(name, change, reason="", is_major=False)
                 self._set_status(name, STATUS[change])
+            case ["log", name, "warning", line]:
+                self._fates.on_warning(name, line)
             case ["print", name, line]:
                 self.add_print(name, line)
             case ["fail", check, reason]:
@@ -237,6 +241,7 @@ class _Recorder(StoryBuilder):
 
     def _on_exit(self, name: str, reason: str) -> None:
         self._sample_data()
+        self._fates.look_at(name)
         self._add_status(name, "down", reason, is_major=self._run.servers[name].exited_unexpectedly)
         if name in self._run.nodes:  # Record its final offset.
             self._update_state(name, self._node_state(self._run.nodes[name]))
@@ -269,6 +274,7 @@ class _Recorder(StoryBuilder):
         journal.contexts[name] = triggers[0] if triggers else self._last_event(name)
 
         self._update_state(name, self._syncs.on_batch(name))
+        self._fates.look_at(name)
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
             self._sample_state(node, has_decided=bool(decisions))
         if triggers or journal.now_us >= self._next_data_us:

@@ -122,7 +122,7 @@ def _priority(event: Event) -> int:
         return 1
     if event.get("incidental"):
         return 5
-    if event["type"] in ("decision", "process"):
+    if event["type"] in ("decision", "process", "data"):
         return 2
     if event["type"] == "link" or event.get("name") == "FULLRESYNC":
         return 3
@@ -231,7 +231,7 @@ def _loss_lines(story: Story) -> Iterator[SummaryLine]:
 def _loss_total(story: Story, *, is_open: bool) -> str:
     totals = story["totals"]
     if not totals["losses_known"]:
-        return "unknown, since no primary is reachable"
+        return "unknown, since no primary could be asked at the end"
     if not totals["acknowledged"]:
         return "nothing to count, since no client has counted an acknowledged write"
     lost = sum(loss["count"] for loss in story["losses"])

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 
 from tests.soak.summaries.evidence import Evidence
@@ -55,6 +56,7 @@ _MESSAGES = (
     (r"sent (?:SLAVEOF|REPLICAOF) NO ONE to (\w+)", "NO\r\n$3\r\nONE"),
     (r"told (\w+) that its log had gone back", "Rejoin"),
     (r"asked (\w+) to take over", "TimeoutNow"),
+    (r"asked (\w+) for the data that it had lost .*", "+GIVEBACK"),
     (r"replied to (\w+): ([A-Z]+)\b.*", "-{}"),
 )
 # The reason for a full sync, and the primary's line in the log
@@ -64,7 +66,7 @@ _FULL_SYNCS = (
     (r"past the fork \(.* offset (\d+); the streams fork at (\d+)", r"offset {} of .* at {}\."),
     (r"not in backlog \(.* offset (\d+);", r"{replica}:.* lack of backlog: it needs offset {}\."),
 )
-# A sentence about a replica's link, and what its subject logs at that time
+# A sentence about a replica's link or a kept copy, and what its subject logs at that time
 _LINKS = (
     (r"could not sync with \w+: timeout", "Timeout "),
     (r"could not sync with \w+: the snapshot could not be used \((.*)\)", "{}"),
@@ -73,6 +75,16 @@ _LINKS = (
     (r"disconnected its replica (\w+): .*buffer-limit", "addr={}.*output buffer limits"),
     (r"disconnected its replica \w+: the snapshot .*", "SYNC failed|transfer failed|Read error"),
     (r"got a full sync from \w+ with SYNC, .*", "sync: receiving"),
+    (r"kept the data that it was about to replace, as (.*)", "is kept as {}"),
+)
+# A sentence that ends with what a server has afterwards, and what the server logs
+_RECOVERIES = (
+    (r"replayed its journal, .* has (\d+) (key|ack).*", "DB loaded from the journal"),
+    (r"took its data back from \w+, and has (\d+) (key|ack).*", "The data is back"),
+)
+_FATE = re.compile(
+    r"(?P<how>came back|replaced its data with that of \w+,)(?P<empty> (?:which is )?empty,)?"
+    r" (?:without|and so erased) (?:(?P<gone>\d+) of )?its (?P<had>\d+) (?P<what>key|ack).*"
 )
 _REPETITION = re.compile(rf" \((?:(\d+) similar events, )?the last at {TIME}\)$")
 
@@ -105,6 +117,12 @@ def times_of(evidence: Evidence, sentence: str, is_exact: bool = True) -> list[i
             return [*_decisions(evidence, node, rest if is_exact else "", rule, log)]
     if found := re.fullmatch(r"began a full sync of (\w+): (.*)", rest):
         return [*_full_syncs(evidence, node, found[1], found[2], is_exact)]
+    for pattern, log in _RECOVERIES:
+        if found := re.fullmatch(pattern, rest):
+            times = _logged(evidence, node, log)
+            return [each for each in times if not is_exact or _has(evidence, node, each, found)]
+    if found := _FATE.fullmatch(rest):
+        return [*_fates(evidence, node, found, is_exact)]
     for pattern, log in _LINKS:
         if found := re.fullmatch(pattern, rest):
             return _logged(evidence, node, log.format(*map(re.escape, found.groups())))
@@ -138,6 +156,29 @@ def _full_syncs(
             if any(previous_us < each <= time_us for each in logged):
                 yield time_us
             previous_us = time_us
+
+
+def _has(evidence: Evidence, node: str, time_us: int, told: re.Match[str]) -> bool:
+    """Return whether a server had as many keys or writes at a time as a sentence says."""
+    *_, held = (each for each in evidence.changes[node] if each.time_us <= time_us)
+    count = held.keys if told[2] == "key" else len(evidence.acknowledged(held, time_us))
+    return count == int(told[1])
+
+
+def _fates(evidence: Evidence, node: str, told: re.Match[str], is_exact: bool) -> Iterator[int]:
+    """Yield the times of the starts or full syncs that have cost a server what a sentence says."""
+    is_start = told["how"] == "came back"
+    times = _logged(evidence, node, "Ready to accept" if is_start else "Finished with success")
+    for old, new in pairwise(evidence.changes[node]):
+        if new.time_us not in times or (told["empty"] and new.keys):
+            continue
+        if told["what"] == "key":
+            had = gone = old.keys
+        else:
+            writes = evidence.acknowledged(old, new.time_us)
+            had, gone = len(writes), len(writes - evidence.acknowledged(new, new.time_us))
+        if not is_exact or (had, gone) == (int(told["had"]), int(told["gone"] or told["had"])):
+            yield new.time_us
 
 
 def _announced_name(evidence: Evidence, replica: str) -> str:

@@ -26,6 +26,14 @@ class Service(NamedTuple):
     write: int | None  # the number of the write that it acknowledged
 
 
+class Change(NamedTuple):
+    """A batch after which a server had other data than before."""
+
+    time_us: int
+    keys: int
+    ledgers: dict[str, bytes]  # by client
+
+
 class Evidence:
     """The trace of one run, and what its servers held and waited for after each batch."""
 
@@ -36,6 +44,7 @@ class Evidence:
         self.ever: dict[tuple[str, str], set[int]] = defaultdict(set)  # by server and client
         self.codes: dict[str, list[tuple[int, set[str]]]] = defaultdict(list)  # by server
         self.ids: dict[str, str] = {}
+        self.changes: dict[str, list[Change]] = defaultdict(list)  # by server
         self._last_reply: dict[str, tuple[int, str]] = {}  # by connection
         self._arrived: dict[str, str] = {}  # by client: the connection of its last data
         self._ledgers: dict[tuple[str, str], bytes] = {}
@@ -86,6 +95,18 @@ class Evidence:
             if ledger != self._ledgers.get((node.name, client)):
                 self._ledgers[node.name, client] = ledger
                 self.ever[node.name, client] |= _bits(ledger)
+        if node.name in self.run.nodes and node.parts.loader.loading is None:
+            keys = sum(len(db.data) for db in node.engine.ks.dbs)
+            ledgers = {client: self._ledgers[node.name, client] for client in self.run.clients}
+            changes = self.changes[node.name]
+            if not changes or changes[-1][1:] != (keys, ledgers):
+                changes.append(Change(self.run.world.now_us, keys, ledgers))
+
+    def acknowledged(self, change: Change, time_us: int) -> set[tuple[str, int]]:
+        """Return the writes in a server's data that had been acknowledged by a time."""
+        acks = (each[2:4] for each in self.records if each[1] == "ack" and each[0] <= time_us)
+        held = {client: _bits(ledger) for client, ledger in change.ledgers.items()}
+        return {(client, number) for client, number in acks if number in held[client]}
 
     def _ledger(self, node: Any, client: str) -> bytes:
         value = node.engine.ks.dbs[0].data.get(self.run.clients[client].ledger.key, b"")

@@ -1,0 +1,146 @@
+"""The events of the type "data": what a start or a copy has done to a server's data.
+
+A server does not know that it has lost something, so no message and no decision says so. This
+module compares what a server holds before and after. It counts only acknowledged writes.
+"""
+
+import re
+from collections.abc import Callable, Collection
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from pyredis.lab.checks.losses import bitmap
+from pyredis.lab.checks.write_sets import Writes, from_ledger
+from pyredis.lab.wording import counted
+
+if TYPE_CHECKING:
+    from pyredis.lab.clients.client import SimClient
+    from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.story.format import DataChange
+    from pyredis.lab.story.journal import Journal
+
+type _Hook = Callable[[SimDataNode], None]
+
+_KEPT: Final = re.compile(r"is about to be replaced, and is kept as (.*)\.$")
+
+
+class _Holdings(NamedTuple):
+    """What a server has in memory."""
+
+    keys: int
+    ledgers: dict[str, bytes]  # by client
+
+
+class FateRecorder:
+    """An observer of the data nodes' memory."""
+
+    def __init__(
+        self,
+        journal: Journal,
+        nodes: Collection[SimDataNode],
+        clients: Collection[SimClient],
+    ) -> None:
+        self._journal = journal
+        self._nodes = {node.name: node for node in nodes}
+        self._clients = clients
+        self._held: dict[str, _Holdings] = {}  # by node, when it was last seen
+        for node in nodes:
+            node.on_ready = partial(self._observe, self._on_ready, node.on_ready)
+            node.on_copy = partial(self._observe, self._on_copy, node.on_copy)
+
+    def look_at(self, name: str) -> None:
+        """Note what a server holds, after a batch or when its process ends."""
+        node = self._nodes.get(name)
+        if node is not None and node.parts.loader.loading is None:
+            self._held[name] = self._holdings(node)
+
+    def on_warning(self, name: str, line: str) -> None:
+        """Record a kept copy. Only the log tells of those that a server makes while it starts."""
+        if name in self._nodes and (found := _KEPT.search(line)):
+            text = f"kept the data that it was about to replace, as {found[1]}"
+            self._add(self._nodes[name], "kept", text, path=found[1])
+
+    def _observe(
+        self,
+        compare: Callable[[SimDataNode, _Holdings, _Holdings], None],
+        previous: _Hook | None,
+        node: SimDataNode,
+    ) -> None:
+        """Compare a server's new data with its old. ``previous`` is the hook that this replaced."""
+        if previous is not None:
+            previous(node)
+        old = self._held.get(node.name)
+        new = self._held[node.name] = self._holdings(node)
+        if old is not None:
+            compare(node, old, new)
+
+    def _on_ready(self, node: SimDataNode, old: _Holdings, new: _Holdings) -> None:
+        if "journal" in node.parts.loader.sources:
+            text = "replayed its journal, the writes since its last snapshot"
+            self._add(node, "replayed", f"{text}, and has {self._all(new)}")
+        if missing := self._missing(old, new):
+            state = "" if new.keys else " empty,"
+            text = f"came back{state} without {missing}"
+            self._add(node, "incomplete", text, is_empty=not new.keys)
+
+    def _on_copy(self, node: SimDataNode, old: _Holdings, new: _Holdings) -> None:
+        replication = node.parts.replication
+        missing = self._missing(old, new)
+        if replication.guard.state == "copying":
+            source = self._journal.named(replication.guard.take_back.taken_from)
+            text = f"took its data back from {source}, and has {self._all(new)}"
+            text += f"; that erased {missing}" if missing else ""
+            self._add(node, "taken-back", text, source=source)
+        elif replication.address is not None and missing:
+            source = self._journal.host(*replication.address)
+            state = "" if new.keys else " which is empty,"
+            text = f"replaced its data with that of {source},{state} and so erased {missing}"
+            self._add(node, "erased", text, source=source)
+
+    def _add(self, node: SimDataNode, change: DataChange, text: str, **fields: object) -> None:
+        name = node.name
+        cause = self._last_reason(name)
+        text = f"{name} {text}"
+        event = self._journal.add(
+            "data", name, text, cause, major=True, change=change, fields=fields
+        )
+        # A batch that has an input ends with a sample, so the event's picture shows its result.
+        self._journal.inputs.setdefault(name, event["id"])
+
+    def _last_reason(self, name: str) -> int | None:
+        """Return the ID of a server's last start or full sync."""
+        for event in reversed(self._journal.events):
+            is_start = event["node"] == name and event.get("status") == "up"
+            if is_start or (event.get("to") == name and event["name"] == "FULLRESYNC"):
+                return event["id"]
+        return None
+
+    def _holdings(self, node: SimDataNode) -> _Holdings:
+        dbs = node.engine.ks.dbs
+        data = dbs[0].data
+        ledgers = {each.name: bitmap(data.get(each.ledger.key, b"")) for each in self._clients}
+        return _Holdings(sum(len(db.data) for db in dbs), ledgers)
+
+    def _writes(self, holdings: _Holdings) -> Writes:
+        return {
+            each.name: from_ledger(holdings.ledgers[each.name]) & each.ledger.acknowledged_set
+            for each in self._clients
+        }
+
+    def _all(self, holdings: _Holdings) -> str:
+        """Return in words how much a server holds."""
+        total = sum(each.bit_count() for each in self._writes(holdings).values())
+        return counted(total, "acknowledged write") if total else counted(holdings.keys, "key")
+
+    def _missing(self, old: _Holdings, new: _Holdings) -> str:
+        """Return in words what ``old`` has and ``new`` lacks, or "" if nothing is known to be.
+
+        Fewer keys prove no loss, since keys expire and are deleted. So they count only if all go.
+        """
+        had, has = self._writes(old), self._writes(new)
+        total = sum(each.bit_count() for each in had.values())
+        gone = sum((had[client] & ~has[client]).bit_count() for client in had)
+        if gone:
+            share = "" if gone == total else f"{gone} of "
+            return f"{share}its {counted(total, 'acknowledged write')}"
+        return f"its {counted(old.keys, 'key')}" if old.keys and not new.keys else ""
