@@ -14,6 +14,7 @@ from pyredis.lab.story.messages import REFUSALS
 from pyredis.lab.story.phases import describe_outage
 from pyredis.lab.story.queries import length_us
 from pyredis.lab.story.summary import summarize
+from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.testbed.client_history import ClientHistory
 from pyredis.testbed.last_failover import describe_last_failover
@@ -58,6 +59,7 @@ class LiveRecorder(StoryBuilder):
         self._title = title
         self._nodes = list(nodes)
         self._samples_max = _SAMPLES_MAX
+        self._stopped_us = 0  # when a client has last stopped
         self._refused_us: dict[tuple[str, str, str], int] = {}  # by client, server and error code
 
     def advance(self, reports: Iterable[Report], until_us: int) -> list[Event]:
@@ -90,7 +92,7 @@ class LiveRecorder(StoryBuilder):
             case "status":
                 self._on_status(name, **data)
             case "state":
-                self._update_state(name, data)
+                self._on_state(name, data)
             case "decision":
                 self._add_decision(name, cast("DecisionRecord", data), self._answered(name, data))
             case "why":
@@ -102,7 +104,7 @@ class LiveRecorder(StoryBuilder):
             case "refusal":
                 self._on_refusal(name, data["server"], data["error"])
             case "lost":
-                self.clients[name].set_lost(data["numbers"], data["server"])
+                self._on_lost(self.clients[name], data["numbers"], data["server"])
             case _:
                 raise ValueError(f"unknown kind of report: {kind!r}")
 
@@ -111,6 +113,17 @@ class LiveRecorder(StoryBuilder):
     ) -> None:
         self._add_status(name, change, reason, is_major=is_unexpected)
         self._update_state(name, {"status": STATUS[change]})
+
+    def _on_state(self, name: str, state: dict[str, Any]) -> None:
+        """Record a state. No message is known, so only this shows that a primary was demoted."""
+        old = self._states.get(name, {})
+        # A cluster's replicas begin as primaries without slots, and Raft reports its own steps.
+        was_primary = old.get("role") == "primary" and old.get("slots") != []
+        self._update_state(name, state)
+        if was_primary and state.get("role") == "replica" and self._kind != "raft":
+            primary = state.get("primary")
+            text = f"{name} was demoted to a replica" + (f" of {primary}" if primary else "")
+            self._journal.add("role", name, text, major=True)
 
     def _answered(self, name: str, record: dict[str, Any]) -> list[int]:
         """Return the ID of the other node's decision that a decision reacts to, if there is one."""
@@ -147,6 +160,7 @@ class LiveRecorder(StoryBuilder):
         elif name in self.clients:
             self._end_outage(self.clients[name])
             self.clients[name].stop()
+            self._stopped_us = self.now_us
 
     def _on_refusal(self, client: str, server: str, error: str) -> None:
         """Record an error that is due to a server's state, unless it continues a series."""
@@ -162,6 +176,13 @@ class LiveRecorder(StoryBuilder):
         self._end_outage(client, server)
         client.add_write(number, server, self.now_us)
         self._update_state(client.load.name, {"server": server})
+
+    def _on_lost(self, client: ClientHistory, numbers: list[int], server: str) -> None:
+        if new := len(set(numbers) - client.lost.keys()):
+            name = client.load.name
+            text = f"{name} found that {server} lacks {counted(new, 'acknowledged write')}"
+            self._journal.add("loss", name, text, major=True)
+        client.set_lost(numbers, server)
 
     def _end_outage(self, client: ClientHistory, next_server: str = "") -> None:
         if outage := self._current_outage(client, next_server):
@@ -186,6 +207,11 @@ class LiveRecorder(StoryBuilder):
             outages += client.outages
             if current := self._current_outage(client):
                 outages.append(current)
+        is_writing = any(each.due_us is not None for each in clients)
+        load_end_us = self.now_us if is_writing else self._stopped_us
+        # Only a client that is served compares its writes.
+        is_unserved = any(each.gap(self.now_us) for each in clients)
+        is_outdated = any(each["major"] and each["time"] > load_end_us for each in self.events)
         steps = (
             f"at {each['time'] // US_PER_MS}ms {each['action']}" for each in self._causes.steps
         )
@@ -201,9 +227,9 @@ class LiveRecorder(StoryBuilder):
         story["totals"] = {
             "acknowledged": sum(each.acknowledged for each in clients),
             "has_mix": False,
-            "losses_known": True,
+            "losses_known": not (is_unserved or is_outdated),
             "longest_outage": max(map(length_us, outages), default=0),
-            "load_end": self.now_us,
+            "load_end": load_end_us,
             "caches": [],
         }
         story["summary"] = summarize(story)

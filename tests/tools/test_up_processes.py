@@ -355,7 +355,7 @@ def test_the_page_cannot_change_the_group(capsys: pytest.CaptureFixture[str]) ->
     ((url, token),) = re.findall(r"(http://\S+/)\?token=(\S+)", capsys.readouterr().out)
     for request in (
         {"type": "run", "scenario": "nodes n1\nconfig n1: dir /"},
-        {"type": "add-step", "time": 0, "action": "kill node-1"},
+        {"type": "add-steps", "time": 0, "actions": ["kill node-1"]},
         {"type": "act", "action": "node-1: MIGRATE 192.0.2.1 1 k 0 1"},
     ):
         body, headers = json.dumps(request).encode(), {"Authorization": f"Bearer {token}"}

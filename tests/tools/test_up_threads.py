@@ -242,6 +242,19 @@ def test_state_of_a_server_without_a_probe_comes_from_its_polls(group: WatchedGr
     assert queued(group) == ["node-1 has failed (FAIL)"]
 
 
+def test_the_story_leaves_out_the_suspicions_of_the_start(group: WatchedGroup) -> None:
+    group.is_observed = False
+    group.observe()
+    failure = {"rule": "MarkedFail", "text": "", "numbers": {"reports": 1, "needed": 1}}
+    reports = [Report(0, "state", "node-1", {}), Report(0, "status", "node-1", {"change": "up"})]
+    for time_us, name in (99, "early"), (100, "late"):
+        numbers = failure["numbers"] | {"node_id": name}
+        reports.append(Report(time_us, "decision", "node-1", failure | {"numbers": numbers}))
+    for event in group._recorder.advance(reports, 100):
+        group._on_recorded(event)
+    assert [each["time"] for each in group.story()["events"] if each["major"]] == [100]
+
+
 def test_cluster_is_ready_when_no_node_misses_another(group: WatchedGroup) -> None:
     group.hub.names.addresses["h:1"] = "node-2"
 
