@@ -8,7 +8,6 @@ from statistics import median_low
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.clients.outages import outages
-from pyredis.lab.scenario.conditions import Condition, Count, Down
 from pyredis.lab.simulator import Runner, map_seeds
 from pyredis.lab.wording import duration
 
@@ -50,17 +49,8 @@ def measure(
     The expectations are dropped, since they describe one setting and would stop the other runs.
     Those that exempt a node or a client from the final checks stay. All invariants are checked.
     """
-    kept = tuple(
-        each for each in scenario.expectations if _exempts(each.condition) and each.time_us is None
-    )
+    kept = tuple(each for each in scenario.expectations if each.is_exemption)
     return map_seeds(partial(_measure, runner, replace(scenario, expectations=kept)), seeds, jobs)
-
-
-def _exempts(condition: Condition) -> bool:
-    """Return whether a condition exempts a node or a client from the final checks."""
-    if isinstance(condition, Count):
-        return condition.counter == "acked"
-    return isinstance(condition, Down)
 
 
 def _measure(runner: Runner, scenario: Scenario, seed: int) -> Measurement:

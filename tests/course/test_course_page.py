@@ -213,7 +213,8 @@ def test_a_pitfall_shows_both_runs_side_by_side(course: Open) -> None:
     assert left["y"] == right["y"]
     assert page.evaluate("document.documentElement.scrollWidth <= innerWidth")
     click(page, "Show everything")
-    assert page.locator(".variant code").all_inner_texts() == ["harm", "cure"]
+    assert page.locator(".variant strong").all_inner_texts() == ["harm", "cure"]
+    assert "min-replicas-to-write not set" in page.locator(".variant").first.inner_text()
 
 
 def test_a_function_is_typed_fails_next_to_the_reference_and_passes(course: Open) -> None:
@@ -236,7 +237,7 @@ def test_a_function_is_typed_fails_next_to_the_reference_and_passes(course: Open
     page.wait_for_selector(".comparing")
     assert page.input_value("textarea") == typed
     assert "failed: eventually" in page.locator(".caption p").first.inner_text()
-    assert page.locator(".variant code").last.inner_text() == "The built-in rule"
+    assert page.locator(".variant strong").last.inner_text() == "The built-in rule"
 
     page.reload()
     assert page.input_value("textarea") == typed

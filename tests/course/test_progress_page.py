@@ -235,3 +235,18 @@ def test_progress_of_the_last_release_opens(page: Any) -> None:
     assert page.get_by_label("Section").input_value() == "Repair it"
     page.get_by_label("Section").select_option("Recap")
     assert "Right predictions: 2 of 3." in page.inner_text(".end")
+
+
+@pytest.mark.parametrize("reloads", [False, True])
+def test_a_returning_tab_shows_the_text_that_another_has_passed(page: Any, reloads: bool) -> None:
+    visit(page, "exercise/hash-slots").fill("textarea", "older")
+    other = second_tab(page)
+    other.get_by_role("link", name="Contents").click()
+    assert grade(page, SOLUTION).startswith("Passed.")
+    other.go_back()
+    if reloads:
+        other.reload()
+    assert other.input_value("textarea") == SOLUTION
+    assert other.inner_text(".verdict").startswith("Passed.")
+    other.fill("textarea", "newer")
+    assert other.inner_text(".verdict") == "Not graded. You have passed this exercise before."

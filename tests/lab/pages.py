@@ -2,8 +2,13 @@
 
 import re
 from collections.abc import Callable
+from itertools import combinations
 from typing import Any
 from urllib.parse import urlencode
+
+from pyredis.lab.scenario.parser import parse_scenario
+from pyredis.lab.story.format import Story
+from pyredis.lab.story.recorder import record
 
 Open = Callable[..., Any]
 # Returns the texts of the drawings that overlap another text, leave the window or are small.
@@ -73,3 +78,41 @@ def looks(page: Any, name: str, look: str) -> None:
 
 def link(text: str, **more: str) -> str:
     return "#" + urlencode({"seed": "1", "scenario": text, **more})
+
+
+# Returns what misleads about the link that is crossed out, for each step of a run that cuts one.
+MISLEADING_CROSSES = """(steps) => Array.from({ length: steps }).flatMap(() => {
+  const caption = () => document.querySelector(".caption p").textContent;
+  const next = new KeyboardEvent("keydown", { key: "ArrowRight", bubbles: true });
+  do document.body.dispatchEvent(next); while (!caption().startsWith("partition"));
+  const [, one, other] = caption().match(/(\\w+)\\W+from\\W+(\\w+)/);
+  const cross = document.querySelector(".cut");
+  const ends = cross?.dataset.ends;
+  if (![`${one} ${other}`, `${other} ${one}`].includes(ends)) return [`${caption()}: no cross`];
+  const { left, right, top, bottom } = cross.getBoundingClientRect();
+  const center = { x: (left + right) / 2, y: (top + bottom) / 2 };
+  const cards = [...document.querySelectorAll(".card .body")].map((e) => e.getBoundingClientRect());
+  const isOnCard = ({ x, y }) =>
+    cards.some((box) => box.left < x && x < box.right && box.top < y && y < box.bottom);
+  const pointsOf = (selector) => [...document.querySelectorAll(`${selector} polyline`)]
+    .flatMap((line) => [...line.points].map((point) => point.matrixTransform(line.getScreenCTM())));
+  const own = pointsOf(`.link[data-ends="${ends}"]`);
+  const distance = (points) =>
+    Math.min(...points.map(({ x, y }) => Math.hypot(x - center.x, y - center.y)));
+  return [
+    isOnCard(center) && "the cross is on a card",
+    own.some(isOnCard) && "the link passes under a card",
+    distance(pointsOf(`.link:not([data-ends="${ends}"])`)) < 4 && "the cross is on another link",
+    distance(own) > 8 && "the cross is beside its link",
+  ].filter(Boolean).map((problem) => `${caption()}: ${problem}`);
+})"""
+
+
+def cutting_each_link(group: str) -> tuple[Story, int]:
+    """Return a run that cuts each link between two servers for a moment, and their number."""
+    pairs = list(combinations(parse_scenario(group).servers, 2))
+    steps = [
+        f"at {3000 + 20 * at}ms partition {one} from {other}\nat {3010 + 20 * at}ms heal"
+        for at, (one, other) in enumerate(pairs)
+    ]
+    return record(parse_scenario("\n".join([group, *steps, "end 4s"])), 1).story, len(pairs)

@@ -3,8 +3,10 @@
 import functools
 from typing import Any
 
+from pyredis.lab.clients.load import Load
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.recorder import record
+from pyredis.testbed.recorder import LiveRecorder
 from pyredis.tools.lab import SHIPPED
 
 MARKUP = "<img/src=x/onerror=console.log(1)>"
@@ -81,3 +83,23 @@ def story(name: str, seed: int = 1) -> Any:
 
 
 PAIR = "nodes a b\nconfig b: replicaof {a}\nset repl-diskless-sync-delay 0\nend 9s\n"
+
+
+class LiveGroup(LiveRecorder):
+    """The recorder of a real primary n1 and its replica n2, whose reports the test makes."""
+
+    def __init__(self) -> None:
+        names = ("n1", "n2")
+        super().__init__("up", "replication", ({"name": each, "type": "data"} for each in names))
+        self.apply("state", "n1", {"status": "up", "role": "primary", "primary": None})
+        self.apply("state", "n2", {"status": "up", "role": "replica", "primary": "n1"})
+        self.advance([], 50_000)
+
+    def start_client(self) -> None:
+        """Let the client w1 have its write 0 acknowledged. The next one is due after 50 ms."""
+        self.apply("load", "w1", {"load": Load("w1", ("n1",), interval_us=50_000)})
+        self.apply("ack", "w1", {"number": 0, "server": "n1"})
+
+    def step(self, action: str) -> None:
+        self.advance([], self.now_us + 1000)
+        self.apply("fault", "", {"action": action, "nodes": []})

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
@@ -10,7 +11,9 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import note
 from pyredis.lab.web.server import WebServer
+from pyredis.testbed.recorder import LiveRecorder
 from tests.lab.pages import click, now
+from tests.lab.samples import LiveGroup
 from tests.support.browser import fail_once, watched_page
 
 pytestmark = pytest.mark.needs("chromium")
@@ -94,3 +97,62 @@ def test_new_stories_leave_the_focus_open_panels_and_slow_clicks_alone(page: Any
     wait_for_two_stories(page)
     assert page.locator(".source").is_visible()
     assert "{" not in page.inner_text(".values")
+
+
+@contextmanager
+def live(browser: Any, recorder: LiveRecorder) -> Iterator[Any]:
+    """Provide the page of a recorder to which the test reports."""
+    with WebServer(lambda _: {"story": recorder.story()}, "app/live.js") as server:
+        server.start()
+        try:
+            low = {"width": 1366, "height": 650}
+            with watched_page(browser, "http://127.0.0.1:", viewport=low) as page:
+                page.goto(server.url)
+                yield page
+        finally:
+            server.shutdown()
+
+
+def chips(page: Any, last: str) -> list[str]:
+    page.locator(".chip", has_text=last).wait_for()
+    return list(page.locator(".chip").all_inner_texts())[1:]
+
+
+def test_what_no_client_has_measured_is_not_zero(browser: Any) -> None:
+    group = LiveGroup()
+    with live(browser, group) as page:
+        assert chips(page, "not measured") == ["outages and losses not measured"]
+        group.start_client()
+        assert chips(page, "writes: 0") == ["no outage", "lost writes: 0"]
+        group.advance([], 7_000_000)
+        assert chips(page, "over") == ["longest outage over 6.9 s", "lost writes: not measured"]
+
+    group = LiveGroup()
+    group.start_client()
+    group.apply("load", "w1", {"load": None})
+    group.step("kill n1")
+    with live(browser, group) as page:
+        assert chips(page, "until")[0].startswith("no outage until the load ended")
+        assert chips(page, "until")[1] == "lost writes: not measured"
+
+
+def test_the_list_follows_the_present_until_the_user_scrolls(browser: Any) -> None:
+    def is_in_view(text: str) -> bool:
+        box = page.locator(".event", has_text=text).bounding_box()
+        panel = page.locator(".inspector .panel").bounding_box()
+        return bool(panel["y"] <= box["y"] <= panel["y"] + panel["height"] - box["height"] + 1)
+
+    group = LiveGroup()
+    group.start_client()
+    for _ in range(40):
+        group.step("cut n1")
+    with live(browser, group) as page:
+        page.wait_for_selector(".event")
+        group.step("heal")
+        group.apply("state", "n1", {"role": "replica", "primary": "n2"})
+        assert is_in_view("n1 was demoted to a replica of n2")
+        group.apply("lost", "w1", {"numbers": [0], "server": "n2"})
+        assert is_in_view("w1 found that n2 lacks 1 acknowledged write")
+        page.locator(".inspector .panel").evaluate("(panel) => { panel.scrollTop = 0; }")
+        wait_for_two_stories(page)
+        assert not is_in_view("w1 found")

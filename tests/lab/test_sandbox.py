@@ -1,5 +1,6 @@
 """The sandbox in headless Chromium. Every test fails on a console error or a foreign request."""
 
+import re
 import shlex
 import subprocess
 import sys
@@ -93,7 +94,7 @@ def test_clicks_become_a_file_that_runs_on_real_processes(sandbox: Open, tmp_pat
         ("b", "Promote", "", "b: REPLICAOF NO ONE"),
         ("b", "Follow…", "a", "b: REPLICAOF a"),
         ("b", "Switch to it", "", "switch b"),
-        ("b", "Restart", "", "restart b"),
+        ("b", "Shut down and restart", "", "restart b"),
     ]:
         choose(page, node, label)
         if other:
@@ -230,3 +231,65 @@ def test_a_raft_group_is_built_and_broken_by_clicking(sandbox: Open) -> None:
         wait_for_run(page, line)
         assert page.evaluate(UNREADABLE) == []
     assert page.locator(".notice.alert").count() == 0
+
+
+def stepped_captions(page: Any) -> str:
+    """Step from the start to the last major event, and return all captions and tags on the way."""
+    page.locator("h1").click()
+    page.keyboard.press("Home")
+    seen = []
+    for _ in range(page.locator(".inspector .event").count()):
+        page.keyboard.press("ArrowRight")
+        tags = page.locator(".card .pill.tag").all_text_contents()
+        seen.append(f"{page.inner_text('.caption p')} {tags}")
+        assert page.evaluate(UNREADABLE) == []
+    return "\n".join(seen)
+
+
+def switch(page: Any, label: str, line: str) -> None:
+    page.get_by_role("radio", name=label, exact=True).click()
+    wait_for_run(page, line)
+    page.wait_for_selector(".sandbox:not(.incomplete)")
+    assert page.get_by_role("radio", name=label, exact=True).is_checked()
+
+
+def test_a_crash_erases_the_replica_under_redis_rules_and_not_under_ours(sandbox: Open) -> None:
+    page = sandbox(f"{PAIR}load w1 to a rate 5 until 3s\n")
+    assert page.locator(".switches label:has(:checked)").all_inner_texts() == ["Redis", "Snapshots"]
+    switch(page, "None", 'set save ""')
+    choose(page, "a", "Crash and restart")
+    wait_for_run(page, "at 5s kill aat 5.5s start a")
+    story = stepped_captions(page)
+    assert "a came back empty, without its 10 acknowledged writes ['came back empty']" in story
+    assert "b replaced its data with that of a, which is empty" in story
+    assert "'data erased'" in story
+    assert page.locator('.card[data-node="b"] .strike').count() > 0
+    assert page.inner_text(".chip.harm") == "10 writes lost"
+
+    switch(page, "pyredis", "set defaults pyredis")
+    story = stepped_captions(page)
+    assert (
+        "a took its data back from b, and has 10 acknowledged writes ['data taken back']" in story
+    )
+    assert "erased" not in story
+    assert page.locator('.link.move[data-ends="b a"]').count() == 1
+    assert page.locator(".chip.harm").count() == 0
+
+    page.get_by_role("radio", name="Snapshots").click()
+    page.locator(".event", has_text="a replayed its journal").click()
+    assert "journal replayed" in card(page, "a").text_content()
+    click(page, "Undo")
+    click(page, "Undo")
+    page.wait_for_selector(".chip.harm")
+    assert page.get_by_role("radio", name="Redis", exact=True).is_checked()
+
+
+def test_the_example_keeps_its_data_if_its_comment_is_followed(sandbox: Open) -> None:
+    page = sandbox(PAIR)
+    page.get_by_label("Examples").select_option(label="empty-primary")
+    page.wait_for_selector(".chip.harm")
+    line = re.findall(r'#.*"(.*)"', scenario(page))[0]
+    page.get_by_role("textbox", name="Scenario").fill(f"{scenario(page)}{line}")
+    click(page, "Run")
+    page.wait_for_selector(".sandbox:not(.incomplete, :has(.chip.harm)) .chip.passed")
+    assert page.get_by_role("radio", name="pyredis").is_checked()

@@ -116,9 +116,33 @@ def test_the_smallest_and_largest_groups_are_valid(kind: str) -> None:
     ],
 )
 def test_a_step_is_appended_and_a_late_one_extends_the_run(time_us: int, expected: str) -> None:
-    text = editing.add_step("nodes a\nend 5s  # short", time_us, "kill a")
+    text = editing.add_steps("nodes a\nend 5s  # short", time_us, ["kill a"])
     assert text == f"nodes a\n{expected}\n"
     assert parse_scenario(text).steps[0].time_us == time_us
+
+
+@pytest.mark.parametrize(
+    "lines",
+    ["", 'config a: save ""', "config *: appendonly yes", "set save 1 1\nset ha-extensions all"],
+)
+def test_a_switch_reaches_each_position_from_any_other_and_moves_no_other(lines: str) -> None:
+    text = f"nodes a b  # two\n{lines}\nexpect down b\nexpect up a\n"
+    moves = [(name, each) for name, one in editing.SWITCHES.items() for each in one.positions]
+    for pair in product(moves, repeat=2):
+        changed = text
+        for name, position in pair:
+            before = editing.choices(parse_scenario(changed))
+            changed = editing.choose(changed, name, position)
+            assert editing.choices(parse_scenario(changed)) == before | {name: position}
+        assert "# two" in changed
+        assert "expect down b" in changed
+        assert "expect up a" not in changed
+
+
+def test_lines_that_fit_no_position_choose_none_and_raft_has_no_switches() -> None:
+    mixed = parse_scenario('nodes a b\nconfig a: save ""\nset startup-guard yes')
+    assert editing.choices(mixed) == {"defaults": "", "persistence": ""}
+    assert editing.choices(parse_scenario("raft 3")) == {}
 
 
 def test_an_earlier_partition_applies_to_a_new_client() -> None:
@@ -144,8 +168,10 @@ def test_an_earlier_partition_applies_to_a_new_client() -> None:
         ({"seed": -1}, "15 digits"),
         ({"seed": 1.5}, "no valid seed"),
         ({"without": [{}]}, "no safeguard"),
+        ({"type": "check", "scenario": "raft 3\nwithout one-vot"}, "did you mean 'one-vote'?"),
+        ({"type": "choose", "switch": "defaults", "position": "valkey"}, "no valid position"),
         ({"until": "soon"}, "no valid until"),
-        ({"type": "add-step", "time": 1, "action": "kill z"}, "Line 2: "),
+        ({"type": "add-steps", "time": 1, "actions": ["kill z"]}, "Line 2: "),
         ({"type": "new-group", "kind": "replication", "sizes": {"replicas": 99}}, "from 0 to 4"),
     ],
 )

@@ -1,5 +1,6 @@
 """The sandbox keeps what was typed, says only what is so, and works by touch and by keyboard."""
 
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -230,7 +231,7 @@ def test_a_tap_anywhere_on_a_node_only_opens_its_menu(browser: Any) -> None:
                     box["x"] + across * box["width"], box["y"] + down * box["height"]
                 )
                 page.wait_for_selector("[role=menuitem]:focus")
-            page.locator("h1").tap()
+            page.touchscreen.tap(1, 1)  # beside the menu
         page.locator('.card[data-node="n2"] .name').tap()
         page.get_by_role("menuitem", name="Cut one link…").tap()
         page.get_by_role("button", name="Cancel").tap()
@@ -278,3 +279,82 @@ def test_a_request_that_fails_once_loses_nothing(browser: Any) -> None:
         page.go_back()
         click(page, "Try again")
         wait_for_run(page, "kill b")
+
+
+def test_undo_goes_back_the_way_that_led_here_and_reaches_the_rest_last(browser: Any) -> None:
+    def steps() -> list[str]:
+        return re.findall(r"(?m)^at \S+ (.*)", scenario(page))
+
+    with opened(browser) as page:
+        for node, label in (("a", "Kill"), ("a", "Start")):
+            choose(page, node, label)
+            wait_for_run(page, f"{label.lower()} {node}")
+        click(page, "Undo")
+        reloaded(page)
+        choose(page, "b", "Pause")
+        wait_for_run(page, "pause b")
+        for expected in (["kill a"], [], ["kill a", "start a"]):
+            click(page, "Undo")
+            assert steps() == expected
+        assert page.get_by_role("button", name="Undo").is_disabled()
+        for expected in ([], ["kill a"], ["kill a", "pause b"]):
+            click(page, "Redo")
+            assert steps() == expected
+
+
+def test_a_restarted_server_does_not_hide_the_draft(browser: Any) -> None:
+    with serve_sandbox(Sandbox(Experiment(PAIR))) as server, browser.new_page() as page:
+        page.goto(server.url)
+        wait_for_run(page)
+        choose(page, "b", "Kill")
+        wait_for_run(page, "kill b")
+        write(page, TYPO)
+        server.token += "x"
+        page.reload()
+        assert page.inner_text(".problem pre") == TYPO
+        assert "paste" not in page.inner_text(".problem")
+        page.goto(server.url)
+        wait_for_run(page, "kil a")
+
+
+def test_each_mistake_stays_in_the_text_with_its_line_and_in_no_file(browser: Any) -> None:
+    with opened(browser, f"{GROUP}end 2s\n", **PHONE) as page:
+        for lines, message in (
+            ("without majorty\nend 2s", "Line 7: 'majorty' is not a safeguard"),
+            ("seed 5\nat 1s kil n1", "Line 8: "),
+            ("at 50s kill n1\nend 2s", "Line 7: this step is after the end of the run (2s)."),
+        ):
+            write(page, GROUP + lines)
+            click(page, "Run")
+            page.locator(".notice.alert", has_text=message).wait_for()
+            assert scenario(page) == GROUP + lines
+            assert page.inner_text(".editor .wrong") in lines
+        write(page, f"{GROUP}end 2s")
+        click(page, "Run")
+        page.wait_for_selector(".notice.alert", state="detached")
+
+        downloads: list[object] = []
+        page.on("download", lambda each: downloads.append(each))
+        page.get_by_label("Seed").fill("abc")
+        click(page, "Save")
+        page.locator(".notice.alert", has_text="The seed must be").wait_for()
+        assert not downloads
+
+
+def test_on_a_phone_an_error_comes_into_view_and_the_buttons_are_large(browser: Any) -> None:
+    with opened(browser, **PHONE) as page:
+        write(page, TYPO)
+        page.evaluate("scrollTo(0, 0)")
+        page.get_by_role("button", name="+10 s").tap()
+        box = page.locator(".notice.alert").bounding_box()
+        assert 0 <= box["y"] <= PHONE["viewport"]["height"] - box["height"] + 1
+        targets = page.locator(":is(nav > *, .control, .tabs button):not(.spacer):visible").all()
+        assert min(each.bounding_box()["height"] for each in targets) >= 40
+
+
+@pytest.mark.parametrize(("width", "height"), [(1280, 600), (1366, 650)])
+def test_the_clients_lane_is_in_view_in_a_low_window(browser: Any, width: int, height: int) -> None:
+    text = f"{Sandbox().first.scenario}at 5s kill n1\n"
+    with opened(browser, text, viewport={"width": width, "height": height}) as page:
+        lane = page.locator(".band.outage").first.bounding_box()
+        assert lane["y"] + lane["height"] <= page.locator("nav").bounding_box()["y"]

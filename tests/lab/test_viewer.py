@@ -6,9 +6,10 @@ from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.recorder import record
+from pyredis.lab.web.editing import add_client, new_group
 from pyredis.tools.lab.files import read_scenario
-from tests.lab.pages import UNREADABLE, Open, card, now
-from tests.lab.samples import story
+from tests.lab.pages import MISLEADING_CROSSES, UNREADABLE, Open, card, cutting_each_link, now
+from tests.lab.samples import PAIR, story
 
 pytestmark = pytest.mark.needs("chromium")
 
@@ -187,3 +188,46 @@ def test_an_unfinished_simulation_has_its_seed_and_no_verdict(show: Open) -> Non
     whole = record(parse_scenario(text, "own"), 1).story
     page = show({**whole, "trace": "", "summary": []})
     assert page.locator(".chip").all_inner_texts() == ["seed 1"]
+
+
+@pytest.mark.parametrize(
+    ("kind", "sizes"),
+    [
+        ("sentinels", {"replicas": 2, "sentinels": 3}),
+        ("sentinels", {"replicas": 1, "sentinels": 5}),
+        ("cluster", {"shards": 3, "replicas": 1}),
+        ("raft", {"tolerated failures": 2}),
+        ("replication", {"replicas": 3}),
+    ],
+)
+def test_a_cross_can_only_mean_the_link_that_has_failed(
+    show: Open, kind: str, sizes: dict[str, int]
+) -> None:
+    group = add_client(new_group(kind, sizes), 1_000_000).replace("end 20s", "")
+    run, links = cutting_each_link(group)
+    page = show(run, inspector=False)
+    problems = {}
+    for width in (320, 375, 480, 640, 768, 1024, 1366):
+        page.set_viewport_size({"width": width, "height": 650})
+        page.evaluate("() => new Promise(requestAnimationFrame)")
+        page.keyboard.press("Home")
+        problems[width] = page.evaluate(MISLEADING_CROSSES, links)
+    assert [f"{width} px: {each}" for width, own in problems.items() for each in own] == []
+
+
+def test_slots_are_drawn_as_served_after_a_failover(show: Open) -> None:
+    page = show(story("cluster-failover"))
+    page.locator(".mark.fault path").first.click()
+    assert page.locator(".slots.unserved").count() == 1
+    page.locator(".inspector").get_by_role("tab", name="Story").click()
+    page.locator(".event", has_text="won the election").click()
+    assert page.locator(".slots").count() == 3
+    assert "down" not in "".join(page.locator(".slots").all_text_contents())
+
+
+def test_a_kept_copy_is_on_its_card(show: Open) -> None:
+    steps = "at 2s b: REPLICAOF NO ONE\nat 3s a: SET k v\nat 4s a: REPLICAOF b"
+    page = show(record(parse_scenario(f"{PAIR}set defaults pyredis\n{steps}"), 1).story)
+    assert "kept" not in card(page, "a").text_content()
+    page.locator(".event", has_text="a kept the data").click()
+    assert "old data is in kept/" in card(page, "a").text_content()

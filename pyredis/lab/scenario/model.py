@@ -76,6 +76,13 @@ class Expectation:
     until_us: int | None = None
     line: int = 0
 
+    @property
+    def is_exemption(self) -> bool:
+        """Whether it exempts a node or a client from the checks at the end of the run."""
+        condition = self.condition
+        is_about_client = isinstance(condition, Count) and condition.counter == "acked"
+        return self.time_us is None and (is_about_client or isinstance(condition, Down))
+
 
 @dataclass(frozen=True, slots=True)
 class Scenario:

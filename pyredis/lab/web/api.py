@@ -8,11 +8,14 @@ faster. A failure is ``{"error": "one sentence"}``. For an error in the scenario
     type                  other keys                    response
     open                                                experiment, examples, safeguards, sizes
     new-group             kind, sizes                   scenario
-    add-step              scenario, time, action        scenario
+    add-steps             scenario, time, actions       scenario
+    choose                scenario, switch, position    scenario
     add-client            scenario, time                scenario
     extend                scenario                      scenario
     remove-expectations   scenario                      scenario
-    run                   an experiment; until          progress; at 1 also story, complete, notes
+    check                 an experiment                 nothing, unless it has an error
+    run                   an experiment; until          progress; at 1 also story, complete, notes,
+                                                        and the choices of the switches
     prepare               an experiment; until          progress
     causes                an experiment                 progress; at 1 also story
 
@@ -40,6 +43,7 @@ from pyredis.lab.story.counterfactual import Inquiry
 from pyredis.lab.story.recorder import LiveRecording, Recording
 from pyredis.lab.tracebacks import error_lines, is_from_server
 from pyredis.lab.web import editing
+from pyredis.lab.wording import unknown
 from pyredis.lab.world.world import US_PER_S
 
 Json = dict[str, Any]
@@ -79,9 +83,13 @@ class Experiment(NamedTuple):
         _check_limits(scenario)
         kind = KINDS[scenario.kind]
         check_config(scenario, scenario.servers, kind)
-        for name in self.without:
-            if name not in [each.name for each in kind.safeguards]:
-                raise RequestError(f"This kind of group has no safeguard {name!r:.40}.")
+        known = [each.name for each in kind.safeguards]
+        for name in (*scenario.without, *self.without):
+            if name not in known:
+                problem = f"this kind of group has no safeguard {name!r:.40}"
+                problem = unknown(name, "a safeguard of this group", known) if known else problem
+                line = editing.line_of_without(self.scenario) if name in scenario.without else 0
+                raise ScenarioError(problem, scenario.source, line)
         return scenario
 
 
@@ -128,10 +136,12 @@ class Sandbox:
         self.handlers: dict[str, Callable[[Json], Json]] = {
             "open": self._open,
             "new-group": _new_group,
-            "add-step": _add_step,
+            "add-steps": _add_steps,
+            "choose": _choose,
             "add-client": _add_client,
             "extend": _extend,
             "remove-expectations": _remove_expectations,
+            "check": _check,
             "run": self._run,
             "prepare": self._prepare,
             "causes": self._causes,
@@ -186,13 +196,14 @@ class Sandbox:
         run, progress = self._advance(request)
         if progress < 1:
             return {"progress": progress}
+        done = {"progress": 1, "choices": editing.choices(run.scenario)}
         if not run.recording.is_over:
-            return {"progress": 1, "story": run.recording.so_far(), "complete": False, "notes": []}
+            return done | {"story": run.recording.so_far(), "complete": False, "notes": []}
         self._runs.remove(run)
         recording = run.recording.finish()
         self._finished = {run.experiment: recording}
-        notes = _notes(recording.outcome)
-        return {"progress": 1, "story": recording.story, "complete": True, "notes": notes}
+        notes = _notes(recording.outcome, recording.story["end"])
+        return done | {"story": recording.story, "complete": True, "notes": notes}
 
     def _prepare(self, request: Json) -> Json:
         _, progress = self._advance(request)
@@ -290,9 +301,21 @@ def _new_group(request: Json) -> Json:
     return {"scenario": editing.new_group(kind, sizes)}
 
 
-def _add_step(request: Json) -> Json:
-    action = field(request, "action", str)
-    return {"scenario": editing.add_step(_text(request), _time(request, "time"), action)}
+def _add_steps(request: Json) -> Json:
+    actions = map(str, field(request, "actions", list))
+    return {"scenario": editing.add_steps(_text(request), _time(request, "time"), actions)}
+
+
+def _choose(request: Json) -> Json:
+    name, position = field(request, "switch", str), field(request, "position", str)
+    if name not in editing.SWITCHES or position not in editing.SWITCHES[name].positions:
+        raise RequestError("The request has no valid position.")
+    return {"scenario": editing.choose(_text(request), name, position)}
+
+
+def _check(request: Json) -> Json:
+    _experiment(request).parse()
+    return {}
 
 
 def _add_client(request: Json) -> Json:
@@ -307,9 +330,13 @@ def _remove_expectations(request: Json) -> Json:
     return {"scenario": editing.remove_expectations(_text(request))}
 
 
-def _notes(outcome: Outcome) -> list[Json]:
-    """Return the first violation of a run, or else the remarks on it."""
+def _notes(outcome: Outcome, end_us: int) -> list[Json]:
+    """Return the first violation of a run, or else its first late step, or the remarks on it."""
     if not outcome.violations:
+        steps = outcome.scenario.steps
+        if late := [each.line for each in steps if each.line and each.time_us > end_us]:
+            text = f"Line {late[0]}: this step is after the end of the run ({show_time(end_us)})."
+            return [{"text": text, "type": "late", "line": late[0]}]
         return [{"text": remark, "type": "remark", "line": 0} for remark in outcome.remarks]
     violation = outcome.violations[0]
     text = f"The run failed at {violation.time_us / US_PER_S:g} s. {violation.text}"

@@ -1,15 +1,18 @@
 """The scenario texts that the sandbox writes: new groups, and the changes that clicks make.
 
-A change adds a line or replaces ``end``, so the user's comments and layout are kept. The
+A change adds, replaces or removes whole lines, so the user's comments and layout are kept. The
 functions raise ScenarioError if the given text is invalid.
 """
 
 import math
 import re
+from collections.abc import Collection, Iterable, Mapping
 from itertools import count
 from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
+from pyredis.config.redis_values import REDIS_VALUES
+from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.scenario.scope import monitored
 from pyredis.lab.scenario.tokenizer import show_time
@@ -33,7 +36,24 @@ SIZES: Final = {
 }
 """The sizes of each kind of group."""
 
+
+class Switch(NamedTuple):
+    """A choice that the page offers for all servers."""
+
+    directives: Mapping[str, str]  # those that it decides, each with its value if no line sets it
+    positions: Mapping[str, tuple[str, ...]]  # the lines of each
+
+
+SWITCHES: Final = {
+    "defaults": Switch(REDIS_VALUES, {"redis": (), "pyredis": ("set defaults pyredis",)}),
+    "persistence": Switch(
+        {"save": "usual", "appendonly": "no"},
+        {"none": ('set save ""',), "snapshots": (), "aof": ("set appendonly yes",)},
+    ),
+}
+
 _EXTENSION_US: Final = 10 * US_PER_S
+_PAUSE_US: Final = 500 * US_PER_MS  # A crashed server is back before a failover can begin.
 _TAIL_US: Final = 3 * US_PER_S  # a run is extended if less than this follows a new step
 # Sentinels wait about ten seconds before they demote an old primary that has come back.
 _RETURNS: Final = ("heal", "resume", "start")
@@ -66,8 +86,14 @@ def new_group(kind: str, sizes: dict[str, int]) -> str:
     return "\n".join([*lines, "end 20s", ""])
 
 
-def add_step(text: str, time_us: int, action: str) -> str:
-    """Append ``at TIME ACTION``."""
+def add_steps(text: str, time_us: int, actions: Iterable[str]) -> str:
+    """Append ``at TIME ACTION`` for each action. Each comes a moment after the one before."""
+    for at, action in enumerate(actions):
+        text = _add_step(text, time_us + at * _PAUSE_US, action)
+    return text
+
+
+def _add_step(text: str, time_us: int, action: str) -> str:
     text = f"{text.rstrip()}\nat {_time(time_us)} {action}\n"
     is_return = action.startswith(_RETURNS) and parse_scenario(text).sentinels
     return _last_until(text, time_us + (_RETURN_TAIL_US if is_return else _TAIL_US))
@@ -98,13 +124,62 @@ def extend(text: str, times: int = 1) -> str:
 
 def remove_expectations(text: str) -> str:
     """Remove the lines ``expect``, ``eventually`` and ``always``, which stop a run if they fail."""
-    numbers = {each.line for each in parse_scenario(text).expectations}
+    return _remove_lines(text, {each.line for each in parse_scenario(text).expectations})
+
+
+def choices(scenario: Scenario) -> dict[str, str]:
+    """Return the position of each switch that a scenario has; "" if its lines fit none of them."""
+    if scenario.is_raft:  # Its log is its persistence, and Redis has no such group.
+        return {}
+    found = {}
+    for name, switch in SWITCHES.items():
+        own = _values(scenario, switch.directives)
+        fitting = (
+            position
+            for position, lines in switch.positions.items()
+            if own == _values(parse_scenario("\n".join(["nodes n", *lines])), switch.directives)
+        )
+        found[name] = next(fitting, "")
+    return found
+
+
+def _values(scenario: Scenario, directives: Mapping[str, str]) -> set[tuple[str, str]]:
+    """Return each value that one of the directives has on some data node, with its name."""
+    found = set()
+    for node in scenario.nodes:
+        given = dict(each.lower().partition(" ")[::2] for each in scenario.directives(node))
+        found |= {(name, given.get(name, usual)) for name, usual in directives.items()}
+    return found
+
+
+def choose(text: str, name: str, position: str) -> str:
+    """Set one of ``SWITCHES``, in place of all lines that would contradict it.
+
+    The expectations go too, since they describe the old setting.
+    """
+    scenario = parse_scenario(text)
+    switch = SWITCHES[name]
+    replaced = {
+        each.line for each in scenario.config if each.text.split()[0].lower() in switch.directives
+    }
+    outdated = {each.line for each in scenario.expectations if not each.is_exemption}
+    kept = _remove_lines(text, replaced | outdated).rstrip()
+    return "\n".join([kept, *switch.positions[position], ""])
+
+
+def _remove_lines(text: str, numbers: Collection[int]) -> str:
     return "\n".join(line for at, line in enumerate(text.split("\n"), 1) if at not in numbers)
 
 
 def remove_seed_and_without(text: str) -> str:
     """Remove the lines ``seed`` and ``without``, for which the page has controls."""
-    return re.sub(r"(?m)^[ \t]*(seed|without)[ \t].*\n?", "", text)
+    return re.sub(r"(?mi)^[ \t]*(seed|without)[ \t].*\n?", "", text)
+
+
+def line_of_without(text: str) -> int:
+    """Return the number of the line ``without``, which the text must have."""
+    keywords = [line.lower().split()[:1] for line in text.split("\n")]
+    return keywords.index(["without"]) + 1
 
 
 def _numbered(prefix: str, total: int) -> list[str]:

@@ -3,6 +3,7 @@
 import argparse
 import re
 import shlex
+from collections.abc import Sequence
 from contextlib import nullcontext
 from pathlib import Path
 from textwrap import fill
@@ -150,7 +151,7 @@ def _run_scenario(options: argparse.Namespace) -> int:
     """Run a scenario in the simulator or on real processes, and print the result."""
     _check_options(options)
     other_stories = [load_story(Path(options.compare))] if options.compare else []
-    _, scenario = read_scenario(options.file, options.set)
+    text, scenario = read_scenario(options.file, options.set)
     runner = runner_for(scenario, options.without)
     if options.seed is None:
         options.seed = scenario.seed
@@ -166,9 +167,12 @@ def _run_scenario(options: argparse.Namespace) -> int:
         outcome, story = _run_real(options, scenario, programs)
         if options.compare == _COMPARE_WITH_SIMULATION:
             other_stories = [_simulated(scenario, options.seed, runner)]
+            other_stories[0]["given"] = _given(text, options.functions)
     else:
         trace = Trace(records.append if options.verbose else None)
         outcome, story = _run_simulated(options, scenario, runner, trace)
+    if story is not None:
+        story["given"] = _given(text, options.functions, options.server)
     if story is not None and options.story is not None:
         write_file(options.story, dumps(story).encode())
     if story is not None and options.html is not None:
@@ -178,6 +182,14 @@ def _run_scenario(options: argparse.Namespace) -> int:
     if not (options.quiet and outcome.succeeded):
         _print_result(options, outcome, story)
     return 0 if outcome.succeeded else 1
+
+
+def _given(text: str, functions: Path | None, servers: Sequence[str] = ()) -> str:
+    """Return what the user has asked for, so that a comparison can name it in the same words."""
+    options = [f"--server {each}" for each in servers]
+    if functions is not None:
+        options.append(f"--with {functions}")
+    return "\n".join([text, *options])
 
 
 def _print_result(options: argparse.Namespace, outcome: Outcome, story: Story | None) -> None:

@@ -145,6 +145,24 @@ function moveEndLine(run, name, time) {
   return { text, short, part: "move", look: "strong" };
 }
 
+/** Return the words for a card whose data has just been lost, replaced or recovered, or undefined. */
+function fateTag(fates) {
+  const { change, fields } = fates.findLast((each) => each.change !== "kept") ?? {};
+  return {
+    incomplete: fields?.is_empty ? "came back empty" : "came back incomplete",
+    erased: "data erased",
+    replayed: "journal replayed",
+    "taken-back": "data taken back",
+  }[change];
+}
+
+const keptLine = (fates) =>
+  fates.some(({ change }) => change === "kept") && {
+    text: "old data is in kept/",
+    short: "copy kept",
+    timed: true,
+  };
+
 const epochOf = (run, { epoch }) => run.shows("epochs") && epoch !== undefined && `epoch ${epoch}`;
 
 /** Return the part of a lease that is left at a time, or undefined if none is. */
@@ -373,6 +391,7 @@ function dataCard(run, name, state, time) {
   const slots = (state.slots ?? []).reduce((sum, [first, last]) => sum + last - first + 1, 0);
   const rivals = primary ? [] : run.rivals(name, time);
   const disputed = run.shows("keys") && run.disputedKey(name, time);
+  const fates = run.recentFates(time).filter(({ node }) => node === name);
   const warning = rivals.length
     ? `${rivals.length > 1 ? rivals.length + 1 : "two"} primaries!`
     : disputed && "one key, two values!";
@@ -382,8 +401,8 @@ function dataCard(run, name, state, time) {
     target: primary,
     broken: !(link || syncing) || run.state(primary, time).status === "down",
     isWrong: !!warning,
-    tag: warning || (state.pauses_writes ? "writes paused" : undefined),
-    tagPart: warning ? undefined : "pause",
+    tag: warning || (state.pauses_writes ? "writes paused" : fateTag(fates)),
+    tagPart: !warning && state.pauses_writes ? "pause" : undefined,
     corner: epochOf(run, state),
     keys:
       run.shows("keys") &&
@@ -396,6 +415,7 @@ function dataCard(run, name, state, time) {
     keyCount: keyCount(state),
     hasLedger: Object.keys(state.writes ?? {}).length > 0,
     lines: [
+      keptLine(fates),
       hiddenLine(state) ?? moveEndLine(run, name, time),
       openSlots("migrating", state.migrating),
       openSlots("importing", state.importing),

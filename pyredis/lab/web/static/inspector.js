@@ -1,6 +1,7 @@
 // The inspector: the story in words, the causes of an event, and the reasons for waiting.
 
 import { clock, counted, duration, fill, html, patch } from "./dom.js";
+import { measuredUntil } from "./harms.js";
 
 const TABS = { story: "Story", why: "Why?", whyNot: "Why not?", scenario: "Scenario" };
 const KEY_EVENTS = 6; // of a chain, which are shown with the steps that caused it
@@ -39,17 +40,27 @@ export class Inspector {
       scenario: [null, () => listing(run.story.scenario, 1)],
     }[view.tab];
     const { shown } = this;
+    // In the present of a live run, the list keeps its newest event in view, until the user scrolls.
+    const isPresent = !view.event && view.time >= run.story.end;
+    const isNew = !shown?.isPresent || event?.id !== shown.event || view.tab !== shown.tab;
+    const follows = isPresent && (isNew || this.#isInView(shown.event));
     if (view.tab !== shown?.tab || subject !== shown.subject) {
       const hadFocus = this.panel.contains(document.activeElement);
       fill(this.panel, content()).scrollTop = 0;
       if (hadFocus) this.panel.focus();
     } else if (run !== shown.run || view.tab === "whyNot") patch(this.panel, content());
-    this.shown = { run, tab: view.tab, subject };
+    this.shown = { run, tab: view.tab, subject, event: event?.id, isPresent };
     for (const item of this.panel.querySelectorAll("button.event")) {
       const isCurrent = Number(item.dataset.id) === event?.id;
-      if (isCurrent && item.ariaCurrent === "false") this.#scrollTo(item);
+      if (isCurrent && (follows || item.ariaCurrent === "false")) this.#scrollTo(item);
       item.setAttribute("aria-current", isCurrent);
     }
+  }
+
+  #isInView(id) {
+    const visible = this.panel.getBoundingClientRect();
+    const box = this.panel.querySelector(`.event[data-id="${id}"]`)?.getBoundingClientRect();
+    return box?.bottom > visible.top && box.top < visible.bottom;
   }
 
   /** Scroll only the panel. On a phone, scrolling the page would push the picture out of view. */
@@ -68,7 +79,10 @@ export class Inspector {
     const isMeasured = hasWriters && summary.length > 0;
     return [
       longest.slice(0, 2).map((outage) => this.#outage(run, outage)),
-      isMeasured && !outages.length && html("p.figure", {}, html("strong", {}, "No"), " outage"),
+      isMeasured &&
+        !outages.length &&
+        html("p.figure", {}, html("strong", {}, "No"), ` outage${measuredUntil(run.story)}`),
+      !hasWriters && html("p.note", {}, "Outages and losses are not measured in this run."),
       longest.length > 2 && html("p.note", {}, `The timeline shows all ${longest.length} outages.`),
       losses.map(loss),
       isMeasured && line("loss-total") && html("p.note", {}, `${line("loss-total")}.`),

@@ -15,6 +15,8 @@ export const STREAM = 42;
 export const WIDE_CARD = 400; // from this width on, text also runs beside the name
 
 const GAP = 20; // the least between two cards
+const LANE = 30; // from a card to a link that passes it; nearer ones are those between neighbors
+const CROSS = 8; // the radius of the mark on a link that is cut
 const CLIENT = 112; // the least width of its card
 const NARROW = 600; // below this width, clients, servers and Sentinels are not side by side
 const SIDES = [-1, 1].map((x) => ({ x, y: 0 })).concat([-1, 1].map((y) => ({ x: 0, y })));
@@ -201,6 +203,26 @@ export class Layout {
       .find(isFree);
   }
 
+  /**
+   * Return the point of a route for its cross: near its middle, but clear of the cards, of the boxes
+   * `taken`, and of the points of `others`, which are the other links.
+   */
+  placeCross(points, taken, others) {
+    const boxes = [...this.boxes.values(), ...taken];
+    const room = ({ x, y }) => {
+      const toBox = (box) =>
+        Math.max(Math.abs(x - box.x) - box.width / 2, Math.abs(y - box.y) - box.height / 2);
+      const toLinks = others.map((other) => distanceOf(other, { x, y }));
+      return Math.min(1.5 * CROSS, x, this.width - x, ...boxes.map(toBox), ...toLinks);
+    };
+    const rated = points.map((point, at) => ({
+      point,
+      room: Math.floor(room(point)),
+      offset: Math.abs(at - points.length / 2),
+    }));
+    return rated.sort((a, b) => b.room - a.room || a.offset - b.offset)[0].point;
+  }
+
   #findRoute(from, to, minLength, shift) {
     const start = this.boxes.get(from);
     const end = this.boxes.get(to);
@@ -210,41 +232,73 @@ export class Layout {
       const distance = Math.abs(names.indexOf(from) - names.indexOf(to));
       return arc(start, end, (aside - 28) * (distance / (names.length - 1)) ** 0.7 + 8);
     }
-    const boxes = [...this.boxes.values()];
-    const isHidden = (point) =>
-      !(point.x > 2 && point.x < this.width - 2 && point.y > 2 && point.y < this.height - 2) ||
-      boxes.some((box) => contains(box, point));
     const near = this.tiles.get(from);
     const far = this.tiles.get(to);
-    let best = { points: [], cost: Infinity };
-    for (const out of SIDES) {
-      for (const into of SIDES) {
-        const a = port(start, out, shift);
-        const b = port(end, into, shift);
-        const candidates = [curve(a, b)];
-        // In a crowd, the only free way is along the edges of the tiles.
-        if (out.y && into.y) {
-          const y1 = out.y < 0 ? near.top : near.bottom;
-          const y2 = into.y < 0 ? far.top : far.bottom;
-          const x = Math.abs(y1 - y2) < 1 ? b.x : a.x < b.x ? far.left : far.right;
-          const corners = [
-            [a.x, y1],
-            [x, y1],
-            [x, y2],
-            [b.x, y2],
-          ].map(([x, y]) => ({ x, y }));
-          candidates.push(rounded([a, ...corners, b]));
-        }
-        candidates.forEach((points, isAngular) => {
-          const length = sum(points.slice(1).map((p, at) => distanceOf(p, points[at])));
-          const hidden = points.filter(isHidden).length / points.length;
-          const cost = length * (1 + isAngular + 40 * hidden) + (length < minLength ? 400 : 0);
-          if (cost < best.cost - 1) best = { points, cost };
-        });
-      }
-    }
-    return best.points;
+    const ports = SIDES.flatMap((out) =>
+      SIDES.map((into) => [port(start, out, shift), port(end, into, shift)]),
+    );
+    const rate = (points, penalty) => {
+      const length = lengthOf(points);
+      const hidden = points.filter((point) => this.#isHidden(point)).length / points.length;
+      const cost = length * (penalty + 40 * hidden) + (length < minLength ? 400 : 0);
+      return { points, hidden, cost };
+    };
+    const usual = ports.flatMap(([a, b]) => {
+      if (!a.side.y || !b.side.y) return rate(curve(a, b), 1);
+      // In a crowd, the only free way is along the edges of the tiles.
+      const isLevel = Math.abs(levelOf(a, near) - levelOf(b, far)) < 1;
+      const x = isLevel ? b.x : a.x < b.x ? far.left : far.right;
+      return [rate(curve(a, b), 1), rate(rounded(detour(a, near, x, b, far)), 2)];
+    });
+    const best = cheapest(usual);
+    if (!best.hidden) return best.points;
+    // A link that passes under a card would seem to end there. So try the lanes beside the cards.
+    const edges = [...this.boxes.values()].flatMap(({ x, width }) =>
+      [-1, 1].map((side) => x + side * (width / 2 + LANE)),
+    );
+    const seams = [...this.tiles.values()].flatMap(({ left, right }) => [left, right]);
+    const lanes = new Set([
+      ...edges.map((x) => clamp(x, CROSS, this.width - CROSS)),
+      ...seams.map((x) => clamp(x, 3, this.width - 3)),
+    ]);
+    const free = ports
+      .flatMap(([a, b]) => [...lanes].map((x) => detour(a, near, x, b, far)))
+      .filter((corners) => corners.slice(1).every((to, at) => this.#isFree(corners[at], to)))
+      .map((corners) => ({ corners, cost: lengthOf(corners) }));
+    return free.length ? rounded(cheapest(free).corners) : best.points;
   }
+
+  /** Return whether a level or upright line touches no card. */
+  #isFree(from, to) {
+    const middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
+    const [across, down] = ["x", "y"].map((axis) => Math.abs(to[axis] - from[axis]) / 2 + 1);
+    return !this.boxes.values().some((box) => contains(box, middle, across, down));
+  }
+
+  #isHidden(point) {
+    const { x, y } = point;
+    const isInside = x > 2 && x < this.width - 2 && y > 2 && y < this.height - 2;
+    return !isInside || this.boxes.values().some((box) => contains(box, point));
+  }
+}
+
+/** Return the route with the least cost. Of nearly equal ones, the first wins. */
+const cheapest = (routes) =>
+  routes.reduce((best, each) => (each.cost < best.cost - 1 ? each : best));
+
+/** Return the height at which a way can run across from a port, past the card of its tile. */
+const levelOf = ({ y, side }, tile) => (side.y < 0 ? tile.top : side.y > 0 ? tile.bottom : y);
+
+/** Return the corners of a way between the ports of two tiles that runs up or down at `x`. */
+function detour(start, near, x, end, far) {
+  const [y1, y2] = [levelOf(start, near), levelOf(end, far)];
+  const corners = [
+    [start.x, y1],
+    [x, y1],
+    [x, y2],
+    [end.x, y2],
+  ].map(([x, y]) => ({ x, y }));
+  return [start, ...corners, end];
 }
 
 /** Sample straight lines through some points, and round their corners. */
@@ -266,6 +320,7 @@ function rounded(corners) {
 }
 
 const distanceOf = (a, b) => Math.hypot(a.x - b.x, a.y - b.y);
+const lengthOf = (points) => sum(points.slice(1).map((each, at) => distanceOf(each, points[at])));
 
 export function contains(box, { x, y }, marginX = 1, marginY = 1) {
   return (

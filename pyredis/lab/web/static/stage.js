@@ -35,7 +35,6 @@ const SLOTS = 16384;
 const CROWD = 8; // above this many messages, only those to the node in focus are drawn
 const FEW_LINKS = 4;
 const MESSAGE_LENGTH = 60;
-const CROSS = 8; // the radius of the mark on a link that is cut
 const FLIGHT_MS = 700; // of a key from one card to another
 const ROOMY_WIDTH = 900; // a stage is enlarged only as far as it remains this wide
 const ROOMY_PACKETS = 600; // on a narrower stage, messages have short labels
@@ -108,6 +107,7 @@ export class Stage {
     const moves = observer ? [] : slotMoves(run, time);
     const focused = this.drawing.querySelector(":focus")?.closest(".card")?.dataset.node;
     this.labels = []; // { look, label, points, isOptional }, which are placed last
+    this.crosses = []; // { cross, points } of the links that are cut
     this.packets = []; // the boxes and drawings of the messages of a Raft group
     const [walls, links] = this.#network(cards, network);
     const arrows = [
@@ -115,6 +115,13 @@ export class Stage {
         this.#labelled(from, to, "move", "move", label, SHIFTS.fault, true),
       ),
       [...cards].map(([name, card]) => card.redirect && this.#redirect(name, card.redirect)),
+      !observer &&
+        run
+          .recentFates(time)
+          .filter(({ change }) => change === "taken-back")
+          .map(({ node: to, fields }) =>
+            this.#labelled(fields.source, to, "move", "move", "data", SHIFTS.fault, true),
+          ),
       !observer && this.#traffic(time, event, node, network),
     ];
     arrows.push(this.#missingLinks(subjects, [links, arrows], time, network));
@@ -144,6 +151,7 @@ export class Stage {
         !observer &&
         svg("g.slot-band", { "data-part": "slots" }, this.#slots(time), this.#movingSlots(moves)),
     );
+    this.#placeCrosses(cards);
     markSubjects(this.drawing, subjects);
     this.#flyKeys();
     for (const card of this.drawing.querySelectorAll(".card")) {
@@ -349,15 +357,19 @@ export class Stage {
     ];
   }
 
-  #placeLabels(cards) {
-    const taken = [...cards]
+  /** Return the boxes of the tags and timers, which stand out from their cards. */
+  #decorations(cards) {
+    return [...cards]
       .filter(([, card]) => card.tag || card.timer)
       .map(([name, card]) => {
         const { x, y, width, height } = this.layout.boxes.get(name);
         const isBoth = card.tag && card.timer;
         return { x, y: isBoth ? y : y - height / 2 - 4, width, height: isBoth ? height + 28 : 20 };
       });
-    taken.push(...this.packets);
+  }
+
+  #placeLabels(cards) {
+    const taken = [...this.#decorations(cards), ...this.packets];
     const ordered = this.labels.toSorted((a, b) => a.isOptional - b.isOptional);
     return ordered.map(({ look, label, points, isOptional }) => {
       const width = pillWidth(label);
@@ -489,18 +501,14 @@ export class Stage {
       const problem = status === "up" ? refuses && "refuses" : status;
       return slots.map(([first, last]) => ({ name, problem, epoch, first, last }));
     });
-    // As in the protocol, the claim with the highest config epoch wins: it is drawn last.
-    claims.sort((a, b) => a.epoch - b.epoch);
-    return claims.map(({ name, problem, first, last }, index) => {
+    return winning(claims).map(({ name, problem, first, last }) => {
       const box = { x: 14 + (width * first) / SLOTS, y, height: 24, rx: 5 };
       box.width = clamp((width * (last - first + 1)) / SLOTS - 3, 6, width);
-      const middle = (first + last) / 2;
-      const isCovered = claims.slice(index + 1).some((c) => c.first <= middle && middle <= c.last);
       const owner = problem ? `${name} ${problem}` : name;
       const range = slotRanges([[first, last]]);
       const all = slotRanges(this.run.state(name, time).slots);
       const texts = [`${owner}: slots ${all}`, `${owner}: ${all}`, `${owner}: ${range}`, owner];
-      const label = !isCovered && texts.find((text) => textWidth(text, TEXT) < box.width - 8);
+      const label = texts.find((text) => textWidth(text, TEXT) < box.width - 8);
       return svg(
         problem ? "g.slots.unserved" : "g.slots",
         {},
@@ -524,20 +532,40 @@ export class Stage {
   }
 
   #cutLink(look, points) {
-    const middle = points[points.length >> 1];
-    // A route may run along the edge of the stage, which would cut the cross in half.
-    const inside = ({ x, y }) => ({ x: clamp(x, CROSS, this.layout.width - CROSS), y });
-    return [
-      arrow(`link broken ${look}`, points),
-      middle &&
-        svg("path.cut", {
-          "data-part": "partition",
-          "data-ends": points.ends,
-          d: SYMBOLS.down,
-          transform: translate(inside(middle)),
-        }),
-    ];
+    if (!points.length) return null;
+    const names = { "data-part": "partition", "data-ends": points.ends };
+    const cross = svg("path.cut", { ...names, d: SYMBOLS.down });
+    this.crosses.push({ cross, points });
+    return [arrow(`link broken ${look}`, points), cross];
   }
+
+  /** Put each cross where it can only mean its own link. All arrows must have been drawn. */
+  #placeCrosses(cards) {
+    const lines = [...this.drawing.querySelectorAll(".link polyline")];
+    const taken = this.#decorations(cards);
+    for (const { cross, points } of this.crosses) {
+      const others = lines
+        .filter((line) => line.parentNode.dataset.ends !== points.ends)
+        .flatMap((line) => [...line.points]);
+      const place = this.layout.placeCross(points, taken, others);
+      taken.push({ ...place, width: 0, height: 0 });
+      cross.setAttribute("transform", translate(place));
+    }
+  }
+}
+
+/** Cut claims on slots down to what they win. As in the protocol, the higher config epoch does. */
+function winning(claims) {
+  let won = [];
+  for (const claim of claims.toSorted((a, b) => a.epoch - b.epoch)) {
+    const rests = won.flatMap((each) => [
+      { ...each, last: Math.min(each.last, claim.first - 1) },
+      { ...each, first: Math.max(each.first, claim.last + 1) },
+    ]);
+    won = [...rests.filter(({ first, last }) => first <= last), claim];
+  }
+  // A narrow range is drawn wider than it is, so it comes last.
+  return won.sort((a, b) => b.last - b.first - (a.last - a.first));
 }
 
 /** Name a message briefly. Sentinels use one command both to ask for an opinion and for a vote. */

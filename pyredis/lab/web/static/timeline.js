@@ -116,7 +116,8 @@ export class Timeline {
     const { outages, losses } = run.story;
     const affected = [...outages, ...losses].map((e) => e.client);
     const clients = run.names("client").filter((name) => affected.includes(name));
-    const names = [...run.groups.flat(), ...run.names("sentinel"), ...clients];
+    // The harm comes first, since a low window shows only the first lanes.
+    const names = [...clients, ...run.groups.flat(), ...run.names("sentinel")];
     const widest = Math.max(...names.map((name) => textWidth(name, TEXT, 600)));
     this.axis = axis;
     this.width = this.element.clientWidth / zoom();

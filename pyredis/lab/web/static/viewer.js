@@ -5,8 +5,10 @@
 
 import { Axis } from "./axis.js";
 import { Diagram } from "./diagram.js";
-import { clamp, clock, counted, duration, fill, html, patch, svg, tagged } from "./dom.js";
+import { differences } from "./differences.js";
+import { clamp, clock, counted, fill, html, patch, svg, tagged } from "./dom.js";
 import { capture, svgFile } from "./export.js";
+import { harms, totals } from "./harms.js";
 import { Operations } from "./history.js";
 import { Inspector } from "./inspector.js";
 import { Run, sentence } from "./run.js";
@@ -20,6 +22,7 @@ const SHORTEST_INTERVAL_US = 200;
 const FILM = { eventsMax: 80, eventSeconds: 1.7, briefSeconds: 0.7, stepUs: 250_000, stepsMax: 10 };
 const PLAY_MS_PER_EVENT = 900;
 const SLOW = 0.05; // the speed of slow motion
+const SAME = "The same scenario and seed";
 const ICONS = {
   previous: "M3 3h2v10H3ZM13 3v10L6 8Z",
   next: "M11 3h2v10h-2ZM3 3v10l7-5Z",
@@ -401,8 +404,7 @@ export class Viewer {
     const element = html(
       "section.pane",
       {},
-      this.runs.length > 1 &&
-        html("div.variant", {}, this.#variant(run), chips(run.story), totals(run.story)),
+      this.runs.length > 1 && this.#variant(run),
       html("div.caption", {}, html("span.clock"), caption),
       stage.element,
       diagram.element,
@@ -415,15 +417,28 @@ export class Viewer {
     return Object.assign(pane, { element, caption, stage, diagram, panels });
   }
 
-  /** Name a run by the first line of its scenario that the other run does not have. */
+  /** Return the head of one of two runs: its name, all in which it differs, and its results. */
   #variant(run) {
-    const lines = ({ story }) =>
-      story.scenario.split("\n").map((line) => line.split("#")[0].trim());
-    const other = this.runs.find((each) => each !== run);
-    const others = lines(other);
-    const name = run.story.source + (run.story.trace && !other.story.trace ? " (simulated)" : "");
-    const text = lines(run).find((line) => !others.includes(line)) ?? name;
-    return html("code", { title: text }, text.replace(/^title /, ""));
+    const stories = this.runs.map((each) => each.story);
+    const side = this.runs.indexOf(run);
+    const names = ["title", "source"]
+      .map((key) => stories.map((story) => story[key] || story.source))
+      .find(([one, other]) => one !== other);
+    const texts = differences(stories[0], stories[1]).map((pair) => pair[side]);
+    const label = texts.length ? `${counted(texts.length, "difference")}:` : SAME;
+    return html(
+      "div.variant",
+      {},
+      html(
+        "div.differences",
+        { tabindex: 0, role: "group", "aria-label": "Differences" },
+        names && html("strong", {}, names[side]),
+        html("span.note", {}, label),
+        texts.map((text) => html("code", {}, text)),
+      ),
+      chips(run.story),
+      totalChips(run.story),
+    );
   }
 
   /** Fill in the title, and the controls that depend on the stories. */
@@ -434,7 +449,7 @@ export class Viewer {
       this.heading,
       html("h1", { title }, title),
       this.runs.length === 1 && [
-        story.source && story.summary.length > 0 && harms(story),
+        story.source && story.summary.length > 0 && harmChip(story),
         chips(story),
       ],
     );
@@ -481,7 +496,7 @@ export class Viewer {
       zoom("+", "Zoom in", 0.5),
       panels.length > 1 && panels,
       html("span.spacer"),
-      html("button", { onclick: () => this.update({ tab: "why", inspecting: true }) }, "Why?"),
+      html("button.why", { onclick: () => this.update({ tab: "why", inspecting: true }) }, "Why?"),
       this.#switch("messages", "Messages"),
       this.#switch("inspecting", "Inspector"),
       this.#switch("presenting", "Present"),
@@ -577,12 +592,10 @@ export class Viewer {
 // A simulation that is still being computed has neither its hash nor a summary yet.
 const isSimulated = ({ trace, source, summary }) => !!trace || (!!source && !summary.length);
 
-const isOpen = ({ summary }) => summary.some(({ kind }) => kind === "open");
-
 function chips(story) {
   const { seed, without, passed, summary } = story;
   const isLive = !story.trace && !story.source;
-  if (isLive) return [html("span.chip", {}, "real processes"), totals(story)];
+  if (isLive) return [html("span.chip", {}, "real processes"), totalChips(story)];
   // Without expectations, a run with a long outage or lost writes has not "passed" anything.
   const isJudged = summary.length > 0 && story.has_expectations;
   return [
@@ -594,28 +607,12 @@ function chips(story) {
 }
 
 /** Return the harm that a run has done to its clients, which is the first thing to know about it. */
-function harms(story) {
-  const { outages, losses, history } = story;
-  const longest = Math.max(0, ...outages.map((outage) => outage.until - outage.from));
-  const lost = losses.reduce((sum, loss) => sum + loss.count, 0);
-  const parts = [
-    lost && `${counted(lost, "write")} lost`,
-    isOpen(story) && "outcome open",
-    longest && `${duration(longest)} outage`,
-    history?.holds === false && history.verdicts[0].answer,
-  ].filter(Boolean);
+function harmChip(story) {
+  const parts = harms(story);
   return parts.length > 0 && html("span.chip.harm", {}, parts.join(", "));
 }
 
-function totals(story) {
-  const { outages, losses } = story;
-  const longest = Math.max(0, ...outages.map((outage) => outage.until - outage.from));
-  const lost = losses.reduce((sum, loss) => sum + loss.count, 0);
-  return [
-    html("span.chip", {}, longest ? `longest outage ${duration(longest)}` : "no outage"),
-    html("span.chip", {}, `lost writes: ${lost}${isOpen(story) ? " so far" : ""}`),
-  ];
-}
+const totalChips = (story) => totals(story).map((text) => html("span.chip", {}, text));
 
 function switchTheme() {
   const { dataset } = document.documentElement;

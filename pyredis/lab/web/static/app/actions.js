@@ -3,7 +3,8 @@
 const DELAY = "300ms";
 
 /**
- * Return the groups of a node's menu. An item is { label, action }. If the action contains "…",
+ * Return the groups of a node's menu. An item is { label, action }, and `next` if a second action
+ * follows a moment later. If the action contains "…",
  * the user chooses a second node for that place, and `question` asks for it. If it must be of
  * one `type`, the item has that too.
  */
@@ -15,7 +16,11 @@ export function actionsOn(run, name, time) {
   const verbs = (...labels) =>
     labels.map((label) => item(label, `${label.toLowerCase().replace(" ", "-")} ${name}`));
   const process = {
-    up: verbs("Kill", "Pause", "Restart", "Power off"),
+    up: [
+      ...verbs("Kill", "Pause", "Power off"),
+      { ...item("Crash and restart", `kill ${name}`), next: `start ${name}` },
+      item("Shut down and restart", `restart ${name}`),
+    ],
     paused: verbs("Resume", "Kill"),
     down: verbs("Start", "Erase"),
   }[state.status];

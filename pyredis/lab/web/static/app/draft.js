@@ -1,7 +1,8 @@
 // The content of an editor, with its earlier versions. Each change is stored at once.
 //
 // All tabs add to one list of versions, and a change after Undo removes none of them. So nothing
-// is lost until it is among the oldest of a full list.
+// is lost until it is among the oldest of a full list. Versions that were undone before a change
+// are *abandoned*: Undo reaches them last, after all that have led to the present text.
 
 import { store, tabStore } from "./store.js";
 
@@ -49,10 +50,16 @@ export class Draft {
   /** Go to that version, if there is one. */
   travel(direction) {
     this.endVersion();
-    this.#save(this.#versions(), this.#neighbor(direction) ?? this.#current);
+    const next = this.#neighbor(direction) ?? this.#current;
+    const undone = this.#undone().filter((each) => each !== next);
+    tabStore.set(`${this.#key}/undone`, direction < 0 ? [...undone, this.#current] : undone);
+    this.#save(this.#versions(), next, this.#abandoned());
   }
 
-  /** Take over the changes of other tabs, and call `onChange()`, until `signal` is aborted. */
+  /**
+   * Take over the changes of other tabs, and call `onChange()`, until `signal` is aborted. That
+   * includes those that were made while this tab showed something else.
+   */
   follow(onChange, signal) {
     const adopt = () => {
       this.#current = this.#stored().current ?? this.#current;
@@ -61,6 +68,7 @@ export class Draft {
       onChange();
     };
     store.watch(this.#key, adopt, signal);
+    if ((this.#stored().current ?? this.#current) !== this.#current) adopt();
   }
 
   #stored() {
@@ -73,8 +81,18 @@ export class Draft {
     return versions.includes(this.#current) ? versions : [...versions, this.#current];
   }
 
+  /** Return the versions that this tab has left by Undo since its last change. */
+  #undone() {
+    return tabStore.get(`${this.#key}/undone`) ?? [];
+  }
+
+  #abandoned() {
+    const { versions, abandoned = [] } = this.#stored();
+    return abandoned.map((index) => versions[index]);
+  }
+
   #neighbor(direction) {
-    const versions = this.#versions();
+    const versions = [...new Set([...this.#abandoned(), ...this.#versions()])];
     return versions[versions.indexOf(this.#current) + direction];
   }
 
@@ -87,13 +105,17 @@ export class Draft {
     const versions = [...others, ...newest].slice(-VERSIONS_MAX);
     let size = versions.join("").length;
     while (size > CHARACTERS_MAX && versions.length > 2) size -= versions.shift().length;
-    this.#save(versions, added);
+    const left = new Set([...this.#abandoned(), ...this.#undone()]);
+    const abandoned = others.filter((each) => left.has(each));
+    tabStore.set(`${this.#key}/undone`, []);
+    this.#save(versions, added, abandoned);
     return !known.includes(added);
   }
 
-  #save(versions, current) {
+  #save(versions, current, abandoned) {
+    const indexes = abandoned.map((each) => versions.indexOf(each)).filter((index) => index >= 0);
     this.#current = current;
-    this.isKept = store.set(this.#key, { versions, current });
+    this.isKept = store.set(this.#key, { versions, current, abandoned: indexes });
     tabStore.set(this.#key, current);
   }
 }

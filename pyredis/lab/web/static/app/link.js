@@ -61,7 +61,10 @@ export function fromFile({ scenario, seed, without }) {
     use(found[1]);
     scenario = scenario.replace(pattern, "");
   };
-  take(/^[ \t]*seed[ \t]+(\d{1,15})[ \t]*(?: #.*)?$\n?/m, (word) => (seed = Number(word)));
-  take(/^[ \t]*without[ \t]+([a-z,-]+)[ \t]*(?: #.*)?$\n?/m, (word) => (without = word.split(",")));
+  take(/^[ \t]*seed[ \t]+(\d{1,15})[ \t]*(?: #.*)?$\n?/im, (word) => (seed = Number(word)));
+  take(
+    /^[ \t]*without[ \t]+([a-z,-]+)[ \t]*(?: #.*)?$\n?/im,
+    (word) => (without = word.toLowerCase().split(",")),
+  );
   return { scenario, seed, without };
 }

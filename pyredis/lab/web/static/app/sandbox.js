@@ -21,6 +21,10 @@ const SHOWN = "pyredis-sandbox/shown"; // the experiment that this tab has run l
 const FORMED_US = 5e6; // by then a new group has synchronized, and its nodes know each other
 const FIRST_WRITE_US = 2e5; // by then a new client has connected
 const RESULTS_KEPT = 12;
+const REMEDIES = {
+  expectation: ["Remove the expectations", "remove-expectations"],
+  late: ["Run ten seconds longer", "extend"],
+};
 const HINT = "Click a node to kill, pause or cut it off. Each click adds a line to the scenario.";
 
 /** Build the page. `open()` gives the response to "open", perhaps with a precomputed `result`. */
@@ -29,7 +33,7 @@ export async function startSandbox(request, open) {
   try {
     catalog = await open();
   } catch ({ message }) {
-    return showProblem(message, sharedScenario());
+    return showProblem(message, sharedScenario() || keptDraft());
   }
   try {
     await new Sandbox(request, catalog).start();
@@ -38,8 +42,24 @@ export async function startSandbox(request, open) {
   }
 }
 
+/** Return whether a fragment is another's link. After a reload, it has this tab's own experiment. */
+function isForeign(fragment) {
+  const last = tabStore.get(SHOWN);
+  return fragment && fragment !== (last && toFragment(last));
+}
+
+/** Return the text that was last in the editor, and where it is, if there is one. */
+function keptDraft() {
+  const { scenario } = new Draft("sandbox", {}).value;
+  const advice =
+    "This browser has kept your text. It opens at the address that pyredis lab serve has " +
+    "printed last, if the port is the same.";
+  return scenario && [html("p", {}, advice), html("pre.quoted", { tabindex: 0 }, scenario)];
+}
+
 /** Return what the link in the address contains, and how to run it in another sandbox. */
 function sharedScenario() {
+  if (!isForeign(location.hash)) return undefined;
   const scenario = new URLSearchParams(location.hash.slice(1)).get("scenario");
   const advice =
     "This link contains a scenario. To run it, start pyredis lab serve, open the address that " +
@@ -66,8 +86,9 @@ class Sandbox {
       newGroup: () => this.#newGroup(),
       undo: () => this.#travel(-1),
       redo: () => this.#travel(1),
-      save: () => save(this.draft.value),
-      share: () => this.#share(),
+      choose: (name, position) => this.#edit({ type: "choose", switch: name, position }),
+      save: () => this.#give(save),
+      share: () => this.#give(share),
     });
     const tools = html(
       "div.row.tools",
@@ -111,21 +132,19 @@ class Sandbox {
     store.set(OFFERED, toFragment(offered));
     if (result) this.results.set(toFragment(offered), result);
     if (isTrusted(fragment)) return this.load(fromFragment(fragment));
-    // After a reload, the address has this tab's own experiment.
-    const isForeign = fragment && fragment !== (last && toFragment(last));
+    const isOffer = isForeign(fragment);
     if (result) {
       this.shown = offered;
       this.#open(result); // Python has not started yet.
     }
     // A site starts Python only when the user has decided about the link.
-    if (isForeign && result) return (await this.#offer(fragment)) || this.#resume(last ?? offered);
+    if (isOffer && result) return (await this.#offer(fragment)) || this.#resume(last ?? offered);
     await this.#resume(last ?? offered);
-    if (isForeign) await this.#offer(fragment);
+    if (isOffer) await this.#offer(fragment);
   }
 
   /** Open the run of the draft. If that has an error, open that of `fallback` beside the message. */
   async #resume(fallback) {
-    const experiment = fromFile(this.draft.value);
     await this.#work(async (simulate) => {
       const open = async (each) => {
         const result = await simulate(each);
@@ -133,7 +152,7 @@ class Sandbox {
         this.#open(result);
       };
       try {
-        await open(experiment);
+        await open(await this.#checked(this.draft.value));
       } catch (error) {
         if (error.cause) await open(fallback).catch(() => {});
         throw error;
@@ -143,9 +162,9 @@ class Sandbox {
 
   /** Run an unrelated experiment, and open it at its most interesting moment. */
   async load(experiment) {
-    this.sidebar.replace(fromFile(experiment));
-    const { value } = this.draft;
+    this.sidebar.replace(experiment);
     await this.#work(async (simulate) => {
+      const value = await this.#takeDraft();
       const result = await simulate(value);
       this.#remember(value);
       this.#open(result);
@@ -155,9 +174,9 @@ class Sandbox {
   /** Run the draft as a variant of what is shown. `onShown()` may move the cursor, up to `time`. */
   async run(time = this.viewer.view?.time, onShown) {
     if (!this.viewer.view) return this.load(this.draft.value);
-    this.sidebar.replace(fromFile(this.draft.value));
-    const experiment = this.draft.value;
+    this.sidebar.replace(this.draft.value);
     await this.#work(async (simulate) => {
+      const experiment = await this.#takeDraft();
       const first = await simulate(experiment, time);
       this.#remember(experiment);
       this.#show(first);
@@ -166,11 +185,33 @@ class Sandbox {
     });
   }
 
-  /** Add a step at the cursor, and select it. */
-  act(action) {
+  /**
+   * Return an experiment whose lines `seed` and `without` have moved out of its text. It is checked
+   * first, so that an error has the number of a line that the user sees.
+   */
+  async #checked(experiment) {
+    const moved = fromFile(experiment);
+    if (moved.scenario !== experiment.scenario) {
+      const without = `${moved.without}` === `${experiment.without}` ? moved.without : [];
+      await this.request({ type: "check", ...moved, scenario: experiment.scenario, without });
+    }
+    return moved;
+  }
+
+  /** Return the draft as it is to be run, and show it in that form. */
+  async #takeDraft() {
+    const { value } = this.draft;
+    const experiment = await this.#checked(value);
+    // What was typed meanwhile must not be overwritten.
+    if (toFragment(this.draft.value) === toFragment(value)) this.sidebar.replace(experiment);
+    return experiment;
+  }
+
+  /** Add steps from the cursor on, and select the first. */
+  act(...actions) {
     const { run, time: cursor } = this.viewer.view;
     const time = stepTime(run, cursor);
-    this.#edit({ type: "add-step", time, action }, time, () => {
+    this.#edit({ type: "add-steps", time, actions }, time, () => {
       const { events } = this.viewer.view.run.story;
       const step = events.findLast((event) => event.type === "fault" && event.time === time);
       this.viewer.select(step, { node: null });
@@ -305,14 +346,15 @@ class Sandbox {
     this.#describe(result);
   }
 
-  #describe({ story, notes, complete }) {
+  #describe({ story, notes, complete, choices }) {
     const { sidebar } = this;
+    sidebar.showChoices(choices);
     sidebar.showSafeguards(story.kind);
     this.element.classList.toggle("incomplete", !complete);
     const [note] = notes;
     if (note && note.type !== "remark") {
-      const remove = () => this.#edit({ type: "remove-expectations" });
-      const button = note.type === "expectation" && control("Remove the expectations", remove);
+      const [label, type] = REMEDIES[note.type] ?? [];
+      const button = label && control(label, () => this.#edit({ type }));
       sidebar.notify("alert", html("p", {}, note.text), button);
       if (note.line) sidebar.editor.mark(note.line, "wrong");
     } else {
@@ -326,8 +368,10 @@ class Sandbox {
     const line = response?.line ?? 0;
     sidebar.notify("alert", html("p", {}, message));
     sidebar.showSafeguards(this.viewer.view?.run.story.kind);
+    sidebar.showChoices();
     if (line) sidebar.showTab("Scenario");
     sidebar.editor.mark(line, "wrong");
+    sidebar.message.scrollIntoView({ block: "nearest" }); // On a phone, it is below the picture.
   }
 
   // History and links
@@ -360,10 +404,11 @@ class Sandbox {
     return true;
   }
 
-  #share() {
+  /** Pass the draft to `use`, which makes a file or a link of it. */
+  #give(use) {
     const experiment = fromFile(this.draft.value);
-    if (typeof experiment.seed === "number") share(experiment);
-    else this.run(); // A link needs a valid seed, and the run says what that is.
+    if (typeof experiment.seed === "number") use(experiment);
+    else this.run(); // Both need a valid seed, and the run says what that is.
   }
 
   #onPaste(event) {
@@ -386,11 +431,11 @@ class Sandbox {
       if (name !== pending.name) this.act(pending.action.replace("…", name));
       return;
     }
-    const entry = (item) => ({
-      label: item.label,
-      hint: item.action,
-      onChoose: () => (item.question ? this.#ask({ ...item, name }) : this.act(item.action)),
-    });
+    const entry = (item) => {
+      const actions = [item.action, item.next].filter(Boolean);
+      const onChoose = () => (item.question ? this.#ask({ ...item, name }) : this.act(...actions));
+      return { label: item.label, hint: actions.join(", "), onChoose };
+    };
     const explain = () => this.viewer.update({ inspecting: true, tab: "whyNot" });
     const groups = [
       ...actionsOn(run, name, time).map((items) => items.map(entry)),

@@ -4,11 +4,30 @@ import { fill, html } from "../dom.js";
 import { chooser, control, NOT_KEPT } from "./controls.js";
 import { Editor } from "./editor.js";
 
+// The switches of editing.py: a label, and for each position its label and what it means.
+const SWITCHES = {
+  defaults: [
+    "Defaults",
+    {
+      redis: ["Redis", "The servers do what Redis does, and lose what it loses"],
+      pyredis: ["pyredis", "The safer defaults with which a real pyredis server starts"],
+    },
+  ],
+  persistence: [
+    "Persistence",
+    {
+      none: ["None", "The data is only in memory"],
+      snapshots: ["Snapshots", "Saved now and then; pyredis adds a journal of the later writes"],
+      aof: ["AOF", "A server appends each write to a file"],
+    },
+  ],
+};
+
 export class Sidebar {
   /**
    * `catalog` is the response to "open". The controls show the experiment in `draft`, which may not
    * have been run. `on` has the callbacks `run()`, `load(experiment)`, `newGroup()`, `undo()`,
-   * `redo()`, `save()` and `share()`.
+   * `redo()`, `choose(switch, position)`, `save()` and `share()`.
    */
   constructor(catalog, draft, on) {
     this.catalog = catalog;
@@ -21,6 +40,8 @@ export class Sidebar {
     this.addTab("Scenario", this.editor.element);
     this.addTab("Safeguards", this.safeguards);
     this.showTab("Scenario");
+    this.choices = {}; // the positions of the switches in the run that is shown
+    this.switches = html("div.switches", {}, Object.keys(SWITCHES).map(this.#switch, this));
     this.message = html("div.notice", { role: "status" });
     const oninput = () => this.#onInput(false);
     this.seed = html("input", { inputmode: "numeric", size: 4, oninput, onchange: on.run });
@@ -38,6 +59,7 @@ export class Sidebar {
         control("New…", on.newGroup),
         this.#examples(),
       ),
+      this.switches,
       html(
         "div.sheet",
         {},
@@ -56,6 +78,31 @@ export class Sidebar {
       ),
     );
     this.showDraft();
+    this.showChoices();
+  }
+
+  #switch(name) {
+    const [label, positions] = SWITCHES[name];
+    const position = ([value, [text, title]]) => {
+      const onchange = () => this.on.choose(name, value);
+      const input = html("input", { type: "radio", name, value, onchange });
+      return html("label", { title }, input, text);
+    };
+    return html(
+      "div",
+      { role: "radiogroup", "aria-label": label, "data-switch": name },
+      html("span.note", {}, label),
+      Object.entries(positions).map(position),
+    );
+  }
+
+  /** Set the switches. One that `choices` lacks is hidden; with the position "", none is chosen. */
+  showChoices(choices = this.choices) {
+    this.choices = choices;
+    for (const row of this.switches.children) row.hidden = !(row.dataset.switch in choices);
+    for (const input of this.switches.querySelectorAll("input")) {
+      input.checked = choices[input.name] === input.value;
+    }
   }
 
   /** Replace what the controls show, as one step for Undo. */
@@ -112,7 +159,8 @@ export class Sidebar {
     if (kind !== this.kind || foreign.length) {
       const note = known.length
         ? "Each rule of the protocol prevents something. Switch one off, and the run is repeated."
-        : "Safeguards are rules of Sentinel and of the cluster. This group has neither.";
+        : "Safeguards are rules of a failover, and this group has no automatic one. " +
+          "What pyredis does to protect a restarted server comes with its Defaults, above.";
       const all = [...foreign.map((name) => ({ name })), ...known];
       fill(
         this.safeguards,

@@ -37,6 +37,8 @@ class Store {
   /** Call `onChange()` whenever another tab has set a value, until `signal` is aborted. */
   watch(key, onChange, signal) {
     addEventListener("storage", (event) => event.key === key && onChange(), { signal });
+    // A page that the browser has frozen for its Back button has missed those events.
+    addEventListener("pageshow", (event) => event.persisted && onChange(), { signal });
   }
 }
 

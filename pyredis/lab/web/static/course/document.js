@@ -413,10 +413,10 @@ export class DocumentPage {
     if (!this.shown.length) return;
     const { screen } = this.page;
     const [{ figure, experiment }] = this.shown;
-    // The viewer labels each of two runs with the first line in which their scenarios differ.
-    const stories = this.shown.map(({ story }, at) => ({
+    const stories = this.shown.map(({ story, experiment: own }, at, all) => ({
       ...story,
-      scenario: story.scenario.replace(/^title .*/, `title ${this.#step.runs[at]}`),
+      given: own?.scenario,
+      ...(all.length > 1 && { title: this.#step.runs[at] }),
     }));
     this.#redraw(); // This stops the clock.
     this.deck.hidden = true;

@@ -6,7 +6,7 @@ import { Editor } from "../app/editor.js";
 import { count, fill, html, patch } from "../dom.js";
 import { indentWithKeys } from "./indentation.js";
 import { colorPython, link, listing, prose, reveal, verdict } from "./parts.js";
-import { load, update } from "./progress.js";
+import { load, update, watch } from "./progress.js";
 
 const STUDENT_LINE = /^student .*\n*/m; // of a prediction's template
 
@@ -72,6 +72,7 @@ export class ExercisePage {
     this.content = [html("div.columns", {}, task, work), this.place, page.footer];
     this.#showDraft();
     this.draft.follow(() => this.#showDraft(), this.listening.signal);
+    watch(item, () => this.#describeText(), this.listening.signal);
   }
 
   close() {
@@ -118,7 +119,7 @@ export class ExercisePage {
     this.redo.disabled = !draft.has(1);
     const tooLong = `Only ${count(answerMax)} characters can be graded, and this text has more.`;
     fill(this.warning, draft.isKept ? text.length > answerMax && tooLong : NOT_KEPT);
-    if (!graded) return;
+    if (!graded) return this.#showEarlierPass(text);
     const { label, look, message } = graded;
     const changed = `This text has changed. The verdict on the earlier one: ${label} `;
     const isCurrent = text === graded.text;
@@ -128,6 +129,16 @@ export class ExercisePage {
         ? verdict(look, label, message)
         : verdict("neutral", "Not graded.", changed, message),
     );
+  }
+
+  /** Say that the exercise has been passed, before a reload or in another tab. */
+  #showEarlierPass(text) {
+    const { isDone, passedText } = load(this.item);
+    const content =
+      text === passedText
+        ? verdict("right", "Passed.", "This text has been graded before.")
+        : verdict("neutral", "Not graded.", "You have passed this exercise before.");
+    patch(this.outcome, isDone && content);
   }
 
   /** The parameters of a prediction are drawn for the student's name. */
@@ -201,7 +212,7 @@ export class ExercisePage {
     const { passed, message, hint, last_calls: calls, stories } = grade;
     const { screen } = this.page;
     const { file } = this.item;
-    if (passed) update(this.item, { isDone: true });
+    if (passed) update(this.item, { isDone: true, passedText: text });
     const isUnclear = grade.graded === false;
     if (isUnclear) fill(this.checks); // A cross would call an answer wrong that may be right.
     const failure = isUnclear ? ["neutral", "Not graded."] : ["wrong", "Not passed."];
