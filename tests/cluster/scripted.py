@@ -232,6 +232,7 @@ class Node:
         self._is_collecting = False
         self._start()
         self.wait(START_DELAY_MS)
+        self.receivers(messages.PONG)  # A primary announces its epoch once it has heard them all.
 
     def _initial_file(self) -> str:
         lines = []
