@@ -20,6 +20,7 @@ const CROSS = 8; // the radius of the mark on a link that is cut
 const CLIENT = 112; // the least width of its card
 const NARROW = 600; // below this width, clients, servers and Sentinels are not side by side
 const SIDES = [-1, 1].map((x) => ({ x, y: 0 })).concat([-1, 1].map((y) => ({ x: 0, y })));
+const DETOURS_MAX = 12; // the shortest ones of a route, which are looked at closely
 const SAMPLES = 48; // points of a route
 const MEMBER = { width: 600, gap: 11 }; // of the cards of a Raft group
 const ARCS = { narrow: 62, least: 100, most: 210 }; // the room for its messages, beside the cards
@@ -240,7 +241,8 @@ export class Layout {
     const rate = (points, penalty) => {
       const length = lengthOf(points);
       const hidden = points.filter((point) => this.#isHidden(point)).length / points.length;
-      const cost = length * (penalty + 40 * hidden) + (length < minLength ? 400 : 0);
+      const isCramped = minLength > 0 && (length < minLength || this.#isSqueezed(points));
+      const cost = length * (penalty + 40 * hidden) + (isCramped ? 400 : 0);
       return { points, hidden, cost };
     };
     const usual = ports.flatMap(([a, b]) => {
@@ -264,8 +266,10 @@ export class Layout {
     const free = ports
       .flatMap(([a, b]) => [...lanes].map((x) => detour(a, near, x, b, far)))
       .filter((corners) => corners.slice(1).every((to, at) => this.#isFree(corners[at], to)))
-      .map((corners) => ({ corners, cost: lengthOf(corners) }));
-    return free.length ? rounded(cheapest(free).corners) : best.points;
+      .sort((a, b) => lengthOf(a) - lengthOf(b))
+      .slice(0, DETOURS_MAX)
+      .map((corners) => rate(rounded(corners), 2));
+    return (free.length ? cheapest(free) : best).points;
   }
 
   /** Return whether a level or upright line touches no card. */
@@ -273,6 +277,12 @@ export class Layout {
     const middle = { x: (from.x + to.x) / 2, y: (from.y + to.y) / 2 };
     const [across, down] = ["x", "y"].map((axis) => Math.abs(to[axis] - from[axis]) / 2 + 1);
     return !this.boxes.values().some((box) => contains(box, middle, across, down));
+  }
+
+  /** Return whether a route mostly runs so close to cards that no mark has room on it. */
+  #isSqueezed(points) {
+    const isNear = (point) => this.boxes.values().some((box) => contains(box, point, CROSS, CROSS));
+    return points.filter(isNear).length > 0.8 * points.length;
   }
 
   #isHidden(point) {
