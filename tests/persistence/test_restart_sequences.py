@@ -61,6 +61,9 @@ def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
         (247, "start a; write; cut a; start a; cut a; start a"),
         (540, f"{PAIR}cut a; start a"),
         (566, f"{PAIR}cut a; remove a journal; start a"),
+        (1850, f"{PAIR}kill b; flush; bgsave a; write; cut a; start a; start b"),
+        (1376, f"{PAIR}stop a; start a; fill a; delete oldest; nosave a; start a"),
+        (2, f"{SAVED}backup a; save a; wait; cut a; restore a snapshot; start a"),
     ],
 )
 def test_a_sequence_that_once_failed(seed: int, text: str) -> None:
