@@ -30,6 +30,8 @@ def reload_snapshot(
     file = saver.place()
     if save and not saver.write_file():
         raise Error("ERR")
+    if engine.ks.unit.commands:  # The snapshot has these writes, and the journal would repeat them.
+        loader.files.journal.close()
     try:
         with contextlib.closing(file.open()) as source:
             loading = Loading(loader, source)

@@ -13,15 +13,18 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.replication.history import ReplicationHistory
 
-_NO_WRITE: Final = re.compile(rb"\*\d\r\n\$\d\r\n(?i:PING|SELECT|REPLCONF|S?PUBLISH)\r\n")
+_WRITE: Final = re.compile(
+    rb"\*\d+\r\n\$\d+\r\n(?!(?i:PING|SELECT|MULTI|EXEC|REPLCONF|S?PUBLISH)\r\n)"
+)
+_COMMAND: Final = re.compile(rb"\*\d+\r\n\$")  # A line of an argument can begin with "*", too.
 
 
 def end_of_writes(wire: bytes) -> int:
     """Return the length of these commands without those at the end that change no data."""
-    end = len(wire)
-    # The last bytes are left out of the search, since REPLCONF GETACK ends with a "*".
-    while end and _NO_WRITE.match(wire, start := wire.rfind(b"\n*", 0, end - 3) + 1):
-        end = start
+    start = end = len(wire)
+    while start and not _WRITE.match(wire, start := wire.rfind(b"\n*", 0, start) + 1):
+        if _COMMAND.match(wire, start):
+            end = start
     return end
 
 

@@ -5,7 +5,9 @@ import random
 
 import pytest
 
+from pyredis.persistence.loading import LoadError
 from pyredis.server.inmemory.disk import PowerCut, SimDisk
+from pyredis.server.process.disk import Directory
 from tests.support.simlog import digest, info
 from tests.support.simserver import SimServer
 
@@ -209,3 +211,54 @@ def test_a_power_cut_brings_back_no_part_that_continues_an_older_snapshot(seed):
     server.disk.power_cut(random.Random(seed))
     server.disk.overwrite("dump.rdb", backup)
     assert start(server)("GET", "a") == b"saved"
+
+
+def test_a_reload_inside_a_transaction_repeats_no_write():
+    server = start(enable_debug_command="yes")
+    server.feed(("MULTI",), ("INCR", "n"), ("DEBUG", "RELOAD"), ("INCR", "n"), ("EXEC",))
+    server.tick()
+    finish_child(server)
+    assert start(server)("GET", "n") == b"2"
+
+
+@pytest.mark.parametrize("appendonly", ["no", "yes"])
+@pytest.mark.parametrize("is_transaction", [False, True])
+def test_writes_for_a_missing_database_reach_no_other(appendonly, is_transaction):
+    server = start(databases=32, appendonly=appendonly)
+    writes = [("SET", "a", "first"), ("SELECT", 20), ("SET", "a", "other")]
+    server.feed(*[("MULTI",), *writes, ("EXEC",)] if is_transaction else writes)
+    before = digest(server)
+    with pytest.raises(LoadError, match="a database that this server does not have"):
+        start(server, appendonly=appendonly)
+    assert digest(start(server, databases=32, appendonly=appendonly)) == before
+
+
+@pytest.mark.parametrize(("stop", "value"), [("PING", b"last"), ("SHUTDOWN NOSAVE", b"saved")])
+def test_it_goes_on_after_a_backup_under_another_name(stop, value):
+    server = saved_and_changed(enable_protected_configs="yes")
+    rename = "CONFIG", "SET", "dbfilename"
+    server.feed((*rename, "backup.rdb"), ("SAVE",), (*rename, "dump.rdb"))
+    server.tick()
+    finish_child(server)
+    server("SET", "a", "last")
+    server.client.send(*stop.split())
+    assert start(server)("GET", "a") == value
+
+
+@pytest.mark.parametrize(("command", "value"), [("SAVE", b"last"), ("SHUTDOWN NOSAVE", None)])
+def test_it_follows_a_renamed_folder(tmp_path, monkeypatch, command, value):
+    old, new = tmp_path / "data", tmp_path / "moved"
+    old.mkdir()
+    monkeypatch.chdir(old)
+    server = SimServer(Directory(), **DEFAULTS)
+    server("SET", "a", 1)
+    old.rename(new)
+    old.mkdir()
+    (old / JOURNAL).write_text("of another server")
+    server.client.send(*command.split())
+    server.client.send("SET", "a", "last")
+    server.node.loader.files.journal.close()
+    assert [each.read_text() for each in old.iterdir()] == ["of another server"]
+    server = SimServer(Directory(), **DEFAULTS)
+    assert server("GET", "a") == value
+    server.node.loader.files.journal.close()

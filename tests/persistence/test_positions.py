@@ -94,3 +94,13 @@ def test_a_replica_has_its_primarys_position_however_the_stream_is_cut(seed):
         after = primary.node.saver.position()
         assert after.is_ahead_of(before) == ("INCR a" in commands)
         assert replica.node.saver.position() == after
+
+
+@pytest.mark.parametrize("text", ["*bold*", "a list:\n* one\r\n* two", "*"])
+@pytest.mark.parametrize("count", [1, 2])
+def test_a_message_is_no_write(text, count):
+    primary, replica = Group().pair()
+    primary.client.pipeline("MULTI", "INCR a", "INCR a", "EXEC")
+    before = primary.node.saver.position()
+    primary("EVAL", "for _ = 1, ARGV[2] do redis.call('PUBLISH', 'c', ARGV[1]) end", 0, text, count)
+    assert primary.node.saver.position() == replica.node.saver.position() == before

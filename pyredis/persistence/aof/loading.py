@@ -393,6 +393,7 @@ class _FileReplay:
         """Log the errors of replayed commands, which had succeeded when they were first run.
 
         Raises AofError if a payload cannot be read, or if propagation-error-behavior is "panic".
+        Raises LoadError if the commands have run in the wrong database.
         """
         replies = b"".join(self._session.out)  # that of EXEC contains those of its commands
         if any(f"-{error}\r\n".encode() in replies for error in (INVALID_PAYLOAD, BAD_FORMAT)):
@@ -400,6 +401,11 @@ class _FileReplay:
         names = [
             name for name, count in _failures(self._engine).items() if count != before.get(name, 0)
         ]
+        if "select" in names:
+            raise LoadError(
+                f"{self._name} has writes for a database that this server does not have. Start it "
+                "with the earlier settings of databases and cluster-enabled."
+            )
         for piece in self._session.out:
             if piece.startswith(b"-"):
                 text = piece[:-2].decode("utf-8", "backslashreplace")

@@ -2,7 +2,7 @@
 
 The journal is *whole* while the files have every write. It stops being so if the disk fails, if
 ``dir`` changes, or if the data is replaced without a snapshot. The next save makes it whole again.
-Where the disk is not the cause, a rewrite does that at once.
+A rewrite does that at once, unless the disk has failed or the new place may be that of a backup.
 """
 
 import contextlib
@@ -54,6 +54,7 @@ class Journal:
         self.is_ours = False  # the data includes that of the files, so they may be deleted
         self.began_with_aof = False  # otherwise the next start may not load the AOF
         self._snapshot: RdbFile | None = None
+        self._first_path = ""  # of the snapshot at the start
         self._parts: dict[str, str] = {}  # the chain that is being written, by the state it follows
         self._awaits_save = False  # no rewrite may make it whole
         self._base_bytes = 0
@@ -81,6 +82,7 @@ class Journal:
     def start(self, snapshot: RdbFile) -> None:
         """Follow the configuration from now on. The data has been loaded."""
         self._snapshot, self.began_with_aof = snapshot, self._engine.config.appendonly
+        self._first_path = snapshot.path
         subscribe = self._engine.config.subscribe
         subscribe(("journal", "save"), self._apply_settings)
         subscribe(("dir", "dbfilename"), self._move)
@@ -139,6 +141,7 @@ class Journal:
         self.on_change.clear()
         self._sync()
         if removes:
+            self._follow_folder()
             self.remove()
         self.close()
         self._snapshot = None
@@ -174,10 +177,22 @@ class Journal:
             return
         self._sync()
         is_blank = self.is_whole and not self._saver.changes
-        self.pause("the snapshot has another path now")
+        is_back = new.path == self._first_path
+        if is_back:
+            self.close()
+        else:
+            self.pause("the snapshot has another path now")
         if is_blank:
             self.remove()
-        self._snapshot, self.is_ours = new, False
+        self._snapshot, self.is_ours, self._awaits_save = new, False, not is_back
+
+    def _follow_folder(self) -> None:
+        """Notice that the folder has been renamed, or that a link leads elsewhere now."""
+        if self._snapshot is not None and (new := self._saver.place()).path != self._snapshot.path:
+            if not all(map(new.disk.exists, self._parts.values())):
+                self.close()
+                self.is_ours = False
+            self._snapshot = new
 
     # Writing
 
@@ -234,6 +249,7 @@ class Journal:
 
     def begin_part(self, name: str) -> None:
         """Continue in a new file. ``name`` stands for the present state of the data."""
+        self._follow_folder()
         if self._is_wanted:
             self._sync()  # A power cut must not leave a gap between two parts.
             with self._pausing_on_error():
@@ -341,10 +357,9 @@ class Journal:
 
     def _begin_rewrite(self) -> dict[str, str]:
         """Begin a part, and return the fields of the base that it will follow; none on failure."""
-        assert self._snapshot is not None
         name, fields = self.new_name(), {}
         with self._pausing_on_error():
-            fields = {files.AFTER: label_of(*self._snapshot).name, NAME: name}
+            fields = {files.AFTER: label_of(*self._saver.place()).name, NAME: name}
             self.begin_part(name)
         return fields | self._further_fields() if name in self._parts else {}
 
