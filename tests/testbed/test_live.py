@@ -240,7 +240,8 @@ def test_story_of_a_failover_has_causes_phases_and_losses() -> None:
     reports.add(1600, "ack", "w", number=12, server="b")
     reports.add(1600, "lost", "w", numbers=[8, 9], server="b")
     story = reports.story()
-    chain = story["events"][4:]
+    *chain, loss = story["events"][4:]
+    assert loss["text"] == "w found that b lacks 2 acknowledged writes"
     assert [each["cause"] for each in chain[1:]] == [each["id"] for each in chain[:-1]]
     (outage,) = story["outages"]
     assert (outage["from"], outage["until"]) == (500_000, 1_600_000)

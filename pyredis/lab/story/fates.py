@@ -4,10 +4,9 @@ A server does not know that it has lost something, so no message and no decision
 module compares what a server holds before and after. It counts only acknowledged writes.
 """
 
-import re
 from collections.abc import Callable, Collection
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.lab.checks.losses import bitmap
 from pyredis.lab.checks.write_sets import Writes, from_ledger
@@ -15,13 +14,11 @@ from pyredis.lab.wording import counted
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
-    from pyredis.lab.nodes.server import SimDataNode
+    from pyredis.lab.nodes.server import DataProgram, SimDataNode
     from pyredis.lab.story.format import DataChange
     from pyredis.lab.story.journal import Journal
 
 type _Hook = Callable[[SimDataNode], None]
-
-_KEPT: Final = re.compile(r"is about to be replaced, and is kept as (.*)\.$")
 
 
 class _Holdings(NamedTuple):
@@ -47,6 +44,7 @@ class FateRecorder:
         for node in nodes:
             node.on_ready = partial(self._observe, self._on_ready, node.on_ready)
             node.on_copy = partial(self._observe, self._on_copy, node.on_copy)
+            vars(node)["make_server"] = partial(self._make_server, node, node.make_server)
 
     def look_at(self, name: str) -> None:
         """Note what a server holds, after a batch or when its process ends."""
@@ -54,11 +52,14 @@ class FateRecorder:
         if node is not None and node.parts.loader.loading is None:
             self._held[name] = self._holdings(node)
 
-    def on_warning(self, name: str, line: str) -> None:
-        """Record a kept copy. Only the log tells of those that a server makes while it starts."""
-        if name in self._nodes and (found := _KEPT.search(line)):
-            text = f"kept the data that it was about to replace, as {found[1]}"
-            self._add(self._nodes[name], "kept", text, path=found[1])
+    def _make_server(self, node: SimDataNode, make: Callable[[], DataProgram]) -> DataProgram:
+        """Observe a new process from its beginning, since a start can keep a copy too."""
+        server = make()
+        server.parts.saver.kept.on_kept.append(partial(self._on_kept, node))
+        return server
+
+    def _on_kept(self, node: SimDataNode, path: str) -> None:
+        self._add(node, "kept", f"kept the data that it was about to replace, as {path}", path=path)
 
     def _observe(
         self,

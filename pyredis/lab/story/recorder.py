@@ -225,8 +225,6 @@ class _Recorder(StoryBuilder):
             case ["up" | "pause" | "resume" as change, name, *_]:
                 self._add_status(name, change, reason="", is_major=False)
                 self._set_status(name, STATUS[change])
-            case ["log", name, "warning", line]:
-                self._fates.on_warning(name, line)
             case ["print", name, line]:
                 self.add_print(name, line)
             case ["fail", check, reason]:
