@@ -1,8 +1,10 @@
-"""The functions of docs/tour.md are called in the order in which the tour visits them."""
+"""The functions of docs/tour.md have the lines that it quotes, and are called in its order."""
 
+import ast
 import re
 import socket
 import sys
+import textwrap
 from pathlib import Path
 
 import pytest
@@ -59,6 +61,47 @@ def stops(text: str) -> list[str]:
     found = re.findall(r"(?m)^\d+\. \[`([\w.]+)`\]\(\.\./(.*?)\)", text)
     assert 0 < len(found) == len(re.findall(r"(?m)^\d+\. ", text)) <= 16
     return [f"{path}::{name}" for name, path in found]
+
+
+def source_of(function: str) -> str:
+    """Return the text of a function that ``stops`` has named."""
+    path, _, name = function.partition("::")
+    text = (ROOT / path).read_text("utf-8")
+    node = ast.parse(text)
+    for part in name.split("."):
+        [node] = [each for each in node.body if getattr(each, "name", "") == part]
+    return "\n".join(text.split("\n")[node.lineno - 1 : node.end_lineno])
+
+
+def is_quoted_from(excerpt: str, source: str) -> bool:
+    """Say whether the pieces between the lines ``...`` are whole lines of the source, in order."""
+    lines = [line for line in source.splitlines() if line]
+    start = 0
+    for piece in re.split(r"(?m)^ *\.\.\.\n", excerpt):
+        wanted = textwrap.dedent(piece).splitlines()
+        for at in range(start, len(lines)):
+            if textwrap.dedent("\n".join(lines[at : at + len(wanted)])).splitlines() == wanted:
+                start = at + len(wanted)
+                break
+        else:
+            return False
+    return True
+
+
+@pytest.mark.parametrize("title", [title for title in TOURS if title.startswith("One ")])
+def test_each_step_quotes_its_function(title: str) -> None:
+    _, *steps = re.split(r"(?m)^\d+\. ", TOURS[title])
+    for function, step in zip(stops(TOURS[title]), steps, strict=True):
+        [excerpt] = re.findall(r"(?s)```python\n(.+?) *```", step)
+        assert len(excerpt.splitlines()) <= 5, function
+        assert is_quoted_from(excerpt, source_of(function)), f"{function} no longer has\n{excerpt}"
+
+
+def test_a_stale_excerpt_is_found() -> None:
+    source = "def f():\n    if a:\n        b(1)\n\n    c()\n    d()"
+    assert is_quoted_from("if a:\n    b(1)\n...\nd()\n", source)
+    for stale in "b(2)\n", "b(\n", "if a:\nb(1)\n", "b(1)\nd()\n", "d()\n...\nc()\n":
+        assert not is_quoted_from(stale, source)
 
 
 def first_calls(called: list[str], first: str, event: str) -> list[str]:
