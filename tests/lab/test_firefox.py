@@ -55,6 +55,7 @@ def test_a_crash_under_both_defaults(firefox: Firefox, served: str) -> None:
     assert "data erased" in firefox.texts(".pill.tag")
     firefox.click(".switches label", "pyredis")
     firefox.find(f"{IS_IDLE}:not(:has(.chip.harm)) .editor pre", "set defaults pyredis")
+    firefox.click(".inspector [role=tab]", "Story")
     firefox.find(".event", "a took its data back from b")
 
 
