@@ -110,7 +110,7 @@ class FateRecorder:
 
     def _last_reason(self, name: str) -> int | None:
         """Return the ID of a server's last start or full sync."""
-        for event in reversed(self._journal.events):
+        for event in self._journal.events[::-1]:
             is_start = event["node"] == name and event.get("status") == "up"
             if is_start or (event.get("to") == name and event["name"] == "FULLRESYNC"):
                 return event["id"]
