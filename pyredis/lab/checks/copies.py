@@ -368,6 +368,11 @@ class Copies:
         why = f"{target.node.name} came back with a claim that its successor had not heard of"
         return Verdict(Cause.LATE_CLAIM, why)
 
+    def _has_left(self, shard: str, write: WriteId) -> bool:
+        """Return whether the last move of a write has taken it to another shard."""
+        owners = self.owners.get(write)
+        return owners is not None and owners[-1].shard != shard
+
     def _has_owner_outside(self, shard: str, write: WriteId) -> bool:
         return any(owner.shard != shard for owner in self.owners.get(write, ()))
 
@@ -400,7 +405,8 @@ class Copies:
             for write in gone:
                 replica.period.writes.overwrites.setdefault(write, overwrite)
             primary = self.of[replica.period.node]
-            if failure := guarded.wrong_erasure(self._model, primary, replica, gone):
+            unmoved = [each for each in gone if not self._has_left(replica.period.shard, each)]
+            if failure := guarded.wrong_erasure(self._model, primary, replica, unmoved):
                 self._on_violation(failure)
         record.flushed = {}
 
