@@ -13,12 +13,13 @@ from pyredis.local import free_port
 from tests.support import ROOT
 from tests.support.transcripts import Shell, code_blocks, matches, matches_lab_output, run_page
 
-# The pages that consist of transcripts, with the programs that they need.
+# The pages that have transcripts, with the programs that they need.
 TRANSCRIPTS = {
     "tutorial-run.md": (),
     "tutorial-test.md": (),
     "tutorial-study.md": (),
     "algorithm-projects.md": (),
+    "features.md": (),
     "histories.md": (),
     "restart.md": (),
     "switch.md": (),

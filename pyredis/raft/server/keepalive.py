@@ -8,9 +8,12 @@ shell watches the loop from outside, and meanwhile sends the peers, on connectio
 
     RAFT ALIVE <group ID> <term> <role>
 
-That ends when the work seems to hang: a script after ``busy-reply-threshold``, and anything else
-once it has used no CPU time for ``STALL_MAX_MS``, plus time for a large entry. A process that is
-killed or stopped falls silent at once.
+That ends when the work seems to hang: a script after ``busy-reply-threshold``, other computing
+after a minute, and a wait once it has used no CPU time for ``STALL_MAX_MS``, plus time for a large
+entry. A process that is killed or stopped falls silent at once.
+
+The thread that watches needs the interpreter's lock, so large strings are handled in steps. One
+long call into C, such as compressing a huge DUMP, is silence.
 
 A script that goes on after that is aborted. Otherwise a client that repeats it on the next leader,
 or runs it on the followers, would take one member after another out of the group. The abort comes
