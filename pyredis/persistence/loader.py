@@ -118,7 +118,11 @@ class DataLoader:
     def _read_labels(self) -> None:
         """Find out which snapshot there is, its journal, and whether the AOF is switched off."""
         config, snapshot = self.engine.config, self._saver.place()
-        has_journal = bool(config.save and journal_files.all_files(snapshot))
+        # A server without save points may share its folder with the one that writes the journal.
+        may_load = config.save or (
+            config.appendonly and not self._saver.claims.is_snapshot_foreign()
+        )
+        has_journal = bool(may_load and journal_files.all_files(snapshot))
         with contextlib.suppress(OSError):  # If the snapshot is needed, loading it reports that.
             if has_journal or config.notes_positions:
                 self._label = label_of(*snapshot)
@@ -251,7 +255,7 @@ class DataLoader:
         else:
             self._warn_of_aof()
         self.files.start(self._label)
-        if uses_aof or not config.save:
+        if uses_aof or not (config.save or self._journal):
             return
         self.files.is_beyond_snapshot = self._has_journal_writes and self._label.name != ABSENT
         self._keep_unloaded_journal()
@@ -262,6 +266,7 @@ class DataLoader:
             journal.note_deletions(dataset.expired_keys if dataset is not None else ())
         if config.appendonly:
             journal.remove()  # The new AOF has its writes.
+            journal.is_ours = bool(config.save)
 
     def _keep_unloaded_journal(self) -> None:
         """Keep a journal that is damaged or belongs to another snapshot, if it has other data."""

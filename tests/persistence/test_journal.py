@@ -5,6 +5,7 @@ import random
 
 import pytest
 
+from pyredis.persistence.claims import Claims
 from pyredis.persistence.loading import LoadError
 from pyredis.server.inmemory.disk import PowerCut, SimDisk
 from pyredis.server.process.disk import Directory
@@ -262,3 +263,20 @@ def test_it_follows_a_renamed_folder(tmp_path, monkeypatch, command, value):
     server = SimServer(Directory(), **DEFAULTS)
     assert server("GET", "a") == value
     server.node.loader.files.journal.close()
+
+
+def test_a_first_aof_begins_with_the_journal_even_without_save_points():
+    server = start(saved_and_changed(), appendonly="yes", save="")
+    assert server("GET", "a") == b"later"
+    assert JOURNAL not in server.disk.files()
+    server.disk.create(JOURNAL).close()  # of a server that has started since
+    server.client.send("SHUTDOWN")
+    assert JOURNAL in server.disk.files()
+    assert start(server, appendonly="yes", save="")("GET", "a") == b"later"
+
+
+def test_a_server_without_save_points_leaves_the_journal_of_a_running_one(monkeypatch):
+    server = saved_and_changed()
+    monkeypatch.setattr(Claims, "is_snapshot_foreign", lambda self: True)
+    assert start(server, appendonly="yes", save="")("GET", "a") == b"saved"
+    assert JOURNAL in server.disk.files()

@@ -240,3 +240,10 @@ def test_stop_notices_that_the_directory_has_moved(
     os.rename("a", "b")
     assert cli.main(["up", "stop"], "pyredis") == 0
     assert "give --keep its new path" in capsys.readouterr().out
+
+
+def test_a_journal_is_not_given_to_a_server_that_would_ignore_it() -> None:
+    create("data/dump.rdb.journal")
+    prepared("--keep data")
+    with pytest.raises(ToolError, match="would ignore the writes in"):
+        prepared("--keep data --server true")

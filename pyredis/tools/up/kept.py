@@ -106,7 +106,7 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec, layout: Layou
         lines = _with_sentinel_state(lines, folder / "sentinel.conf", group.name)
     elif group.kind != "raft":
         has_aof = (group.value_of("appendonly") or "yes").lower() == "yes"
-        _prepare_data(folder, group, needs_aof=has_aof and not layout.is_pyredis)
+        _prepare_data(folder, group, has_aof=has_aof, is_pyredis=layout.is_pyredis)
         if not has_aof and group.value_of("save") is None:
             lines.append(f"save {Config().show('save')}")
         if group.kind == "sentinel":
@@ -117,10 +117,10 @@ def _resume_node(folder: Path, group: Description, node: NodeSpec, layout: Layou
 # The data
 
 
-def _prepare_data(folder: Path, group: Description, *, needs_aof: bool) -> None:
+def _prepare_data(folder: Path, group: Description, *, has_aof: bool, is_pyredis: bool) -> None:
     """Make sure that a server will find the data in its directory. Raises ToolError or OSError.
 
-    ``needs_aof`` is for Redis with ``appendonly yes``, which would ignore a snapshot.
+    Redis would ignore a journal, and with ``appendonly yes`` a snapshot too.
     """
 
     def setting(name: str) -> str:
@@ -136,11 +136,16 @@ def _prepare_data(folder: Path, group: Description, *, needs_aof: bool) -> None:
     ):
         name, *_ = other.name.rsplit(".", 3)
         raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
+    if not is_pyredis and (journal := folder / f"{snapshot.name}.journal").exists():
+        raise ToolError(
+            f"That server would ignore the writes in {journal}. Start once without --server, "
+            "or delete that file"
+        )
     if not snapshot.exists():
         for other in files_in(folder, ".rdb"):
             if not other.match("temp-*"):  # A crash leaves such an incomplete file.
                 raise _unread(other, "--dbfilename", other.name)
-    elif needs_aof:
+    elif has_aof and not is_pyredis:
         with snapshot.open("rb") as original:  # A single-file AOF may begin with a snapshot.
             replace_file(single_aof, chunks(original), mode=PRIVATE)
         _note(f"{snapshot} is copied to {manifest.parent.name}, which gets all further writes.")
