@@ -1,5 +1,7 @@
 """Real servers in one folder: none writes the files of another."""
 
+import re
+
 import pytest
 
 from tests.support.processes import info, running, until
@@ -53,7 +55,9 @@ def test_a_server_without_persistence_shares_the_folder_but_not_the_files(tmp_pa
             owner("CONFIG", "SET", "repl-diskless-sync-delay", 0)
             client("REPLICAOF", "127.0.0.1", first.port)
             until(lambda: client("GET", "a") == b"2")
-        assert contents(tmp_path).items() >= before.items()
+        after = contents(tmp_path)
+        for path, data in before.items():  # For a replica, the owner notes its position in the AOF.
+            assert re.fullmatch(re.escape(data) + rb"(#[^\n]*\n)?", after[path]), path
 
 
 def test_config_set_cannot_move_to_locked_files_and_releases_the_old_ones(tmp_path):

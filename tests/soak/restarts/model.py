@@ -142,9 +142,14 @@ class Server:
         return "aof" in self.settings
 
     @property
+    def persists(self) -> bool:
+        """Whether it has save points or an AOF."""
+        return self.saves or self.has_aof
+
+    @property
     def keeps(self) -> bool:
         """Whether it must keep data that loses."""
-        is_able = (self.saves or self.has_aof) and not self.was_full
+        is_able = self.persists and not self.was_full
         return is_able and "no-protection" not in self.settings
 
     def on_redis(self) -> Data:
@@ -175,7 +180,7 @@ class Server:
     def _loaded(self, switches: Switches) -> Outcomes:
         on_redis = exactly(self.on_redis())
         snapshot = self.files.get(SNAPSHOT)
-        counted = [each for each in self.past.unsaved if self.saves and snapshot in each.bases]
+        counted = [each for each in self.past.unsaved if self.persists and snapshot in each.bases]
         unsaved = merged(*(each.outcomes for each in counted))
         if self.past.is_reset:
             unsaved = {d: Excuse.NONE if d in on_redis else Excuse.KILL for d in unsaved}
@@ -197,7 +202,7 @@ class Server:
     def observe(self, data: Data, now_s: float) -> None:
         """Go on from the data that the server was seen to serve."""
         if not self.served:
-            past = self.past.without_promise() if self.saves else self.past
+            past = self.past.without_promise() if self.persists else self.past
             unsaved = () if self.began_journal and not self.was_full else past.unsaved
             self.past = replace(past, unsaved=unsaved, is_reset=False)
         self.served += [(now_s, each) for each in self.passed]
