@@ -7,7 +7,14 @@ automatic failover then replaces the target. Two commands begin a handover:
 - ``SENTINEL FAILOVER name COORDINATED``, from Valkey, needs an election. If the primary refuses or
   times out, it stays the primary; if it dies, the failover continues as an automatic one.
 - ``SENTINEL FAILOVER name``, with the extension ``early-demotion``, needs no votes. If the handover
-  fails, the failover is forced, as in Redis. The pause of writes lasts until that is done too.
+  fails, the failover is forced, as in Redis. The pause of writes lasts until that is done too,
+  also if the target has refused, as when the primary lacks ``masterauth``. If the target has
+  disconnected meanwhile, the failover is aborted instead.
+
+A handover first waits up to five seconds for the replicas' priorities. If all last reported 0,
+COORDINATED replies NOGOODSLAVE, and asks them again. The old primary's clients are disconnected
+only when the other Sentinels have acknowledged the new address, or after ``HELLO_WAIT_MS``, so that
+they are not given the old one again.
 
 This module uses the attachment points, but acts only on those commands, so it is present whatever
 ``ha-extensions`` says.

@@ -14,7 +14,10 @@ auxiliary field. Append-only files get the keys and TRIMSLOTS only.
 
 A primary may die before it has sent TRIMSLOTS. So a replica remembers the slots for which that may
 be due (``Cluster.transit_slots``), and hides those that its shard does not own. If it is promoted,
-it trims them. It does not resume the task.
+it trims them. It does not resume the task. ``nodes.conf`` keeps these slots as ``transitSlots``.
+
+A stale copy can remain on a promoted replica: on one of the source that has not heard of the task,
+or, without ``keep-keys``, on one of the target that has not heard the target's claim.
 
 TRIMSLOTS may also arrive before the target's claim. Differs from Redis: the replica then does not
 inherit these slots. With its new epoch it would win them back empty, and the target would delete
