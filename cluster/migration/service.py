@@ -321,6 +321,7 @@ class Migrations(StateMachineComponent):
         try:
             # The claim survives a power failure, and so must the keys. The source deletes its own.
             self._node.aof.feed.flush_and_sync()
+            self._node.loader.files.journal.sync()
         except OSError as error:
             self.perform(task.fail(now_ms, f"Cannot write the AOF: {error.strerror}"))
             return

@@ -139,7 +139,7 @@ class Journal:
     def finish(self, *, removes: bool) -> None:
         """End the journal, because the process exits."""
         self.on_change.clear()
-        self._sync()
+        self.sync()
         if removes:
             self._follow_folder()
             self.remove()
@@ -175,7 +175,7 @@ class Journal:
         old, new = self._snapshot, self._saver.place()
         if old is None or old.path == new.path:
             return
-        self._sync()
+        self.sync()
         is_blank = self.is_whole and not self._saver.changes
         is_back = new.path == self._first_path
         if is_back:
@@ -213,7 +213,8 @@ class Journal:
         self.feed.note_position()
         self._check()
 
-    def _sync(self) -> None:
+    def sync(self) -> None:
+        """Make all writes so far durable, or pause."""
         with self._pausing_on_error():
             self.note_position()
             self.feed.flush_and_sync()
@@ -251,7 +252,7 @@ class Journal:
         """Continue in a new file. ``name`` stands for the present state of the data."""
         self._follow_folder()
         if self._is_wanted:
-            self._sync()  # A power cut must not leave a gap between two parts.
+            self.sync()  # A power cut must not leave a gap between two parts.
             with self._pausing_on_error():
                 self._add_part(name)
                 self._measure()
