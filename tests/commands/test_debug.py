@@ -70,6 +70,7 @@ def test_debug_errors_match_redis(both: DifferentialClient) -> None:
         "SCRIPT abc",
         "SCRIPT " + "0" * 40,
         "KEYSIZES-HIST-ASSERT 0",
+        "ALLOCSIZE-SLOTS-ASSERT 0",
         "HTSTATS-KEY nokey",
         "PROTOCOL nope",
         "REPLYBUFFER",

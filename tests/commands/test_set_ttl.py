@@ -56,8 +56,6 @@ WRITES = {
     "SADD s a": 1,
     "SADDEX s MNX MEMBERS 1 a": 1,
     "SADDEX s MXX MEMBERS 1 a": 0,
-    "SEXPIRE s 5 MEMBERS 1 a": [-2],
-    "SPERSIST s MEMBERS 1 a": [-2],
     "SMOVE s t a": 0,
     "SMOVE t s a": 1,
     "SPOP s": b"c",
@@ -86,6 +84,43 @@ def test_writes_delete_expired_members_first(partly_expired: EngineClient, line:
     assert partly_expired(*line.split()) == WRITES[line]
     assert observer.events()[0] == "0:s sexpired"
     assert next(each for each in observer.propagated() if each != "0:MULTI") == "0:SREM s a"
+
+
+@pytest.mark.parametrize("line", ["SEXPIRE s 5 MEMBERS 1 a", "SPERSIST s MEMBERS 1 a"])
+def test_the_ttl_of_an_expired_member_cannot_change(
+    partly_expired: EngineClient, line: str
+) -> None:
+    observer = Observer(partly_expired)
+    assert partly_expired(*line.split()) == [-2]
+    assert (observer.events(), observer.propagated()) == ([], [])
+
+
+@pytest.mark.parametrize("line", [line for line in WRITES if "SPOP" not in line])
+def test_a_writable_replica_keeps_the_members_that_it_does_not_write(
+    partly_expired: EngineClient, line: str
+) -> None:
+    """The primary may have extended their TTLs, with a command that is still on its way."""
+    client, ks = partly_expired, partly_expired.engine.ks
+    ks.may_expire = False
+    assert client(*line.split()) == WRITES[line]
+    ks.ignore_expiry = True
+    assert client("SPERSIST", "s", "MEMBERS", 1, "b") == [1]
+
+
+@pytest.mark.parametrize(
+    ("line", "events"),
+    [
+        ("SISMEMBER s m", ["0:s del"]),
+        ("SMOVE s d m", ["0:s del"]),
+        ("SRANDMEMBER s", ["0:s sexpired", "0:s del"]),
+    ],
+)
+def test_the_events_of_the_last_member_are_those_of_redis(
+    client: EngineClient, line: str, events: list[str]
+) -> None:
+    client("SADDEX", "s", "PX", 10, "MEMBERS", 1, "m")
+    client.clock.advance(11)
+    assert Observer(client).after(*line.split()) == (events, ["0:SREM s m"])
 
 
 def test_members_expire_without_being_accessed(partly_expired: EngineClient) -> None:

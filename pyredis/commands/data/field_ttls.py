@@ -9,8 +9,8 @@ propagated that way, as an HPEXPIREAT or SPEXPIREAT of the affected fields. A ti
 deletes the field immediately, which is propagated as HDEL or SREM. The latest time is 2**46 - 1 ms,
 in the year 4199, because Redis stores it in fewer bits than a key's.
 
-Differs from Redis: a command that sets or removes a TTL treats an expired field as missing, and
-deletes it. Redis leaves a set's member for later, and may revive a hash's field.
+Differs from Redis: a command that sets a TTL treats an expired field as missing. Redis does that
+for a set's member, but may revive a hash's field.
 """
 
 from collections.abc import Sequence
@@ -18,7 +18,7 @@ from typing import Final
 
 from pyredis.commands.data.field_ttl_args import parse_expire, parse_fields, time_ms
 from pyredis.data.datatypes.field_ttls import deadlines_of
-from pyredis.data.keyspace.field_expiry import KINDS, remove_expired
+from pyredis.data.keyspace.field_expiry import KINDS, find_expired
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.keyed import Keyed
 from pyredis.data.structures.sets import Set
@@ -107,7 +107,7 @@ def expire(
     condition, fields = parse_expire(kind, args[2:])
     if value is None:
         return [NO_FIELD] * len(fields)
-    past = remove_expired(ctx.db, key, value, fields)
+    past = set(find_expired(ctx.db, key, value, fields))
     if cls is Hash:
         value.expect_deadlines()  # Redis converts a hash even if no TTL is set in the end.
     outcome = Outcome(ctx, key, value)
@@ -146,7 +146,7 @@ def persist(ctx: Context, cls: type[Keyed], key: bytes, args: Sequence[bytes]) -
     fields = parse_fields(kind, args)
     if value is None:
         return [NO_FIELD] * len(fields)
-    past = remove_expired(ctx.db, key, value, fields)
+    past = set(find_expired(ctx.db, key, value, fields))
     replies: list[Reply] = []
     persisted: list[bytes] = []
     for field in fields:

@@ -10,7 +10,7 @@ from typing import Final
 
 from pyredis.commands.data.field_ttl_args import Request, parse_fields
 from pyredis.commands.data.field_ttls import Outcome, expire, persist, report_ttls
-from pyredis.data.keyspace.field_expiry import KINDS, remove_expired
+from pyredis.data.keyspace.field_expiry import KINDS, find_expired, remove_expired
 from pyredis.data.structures.hashes import Hash
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Reply
@@ -261,9 +261,17 @@ def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     if request.key_condition == (b"XX" if value is None else b"NX"):
         return 0
     fields, contents = request.items[::2], request.items[1::2]
+    keeps = request.lifetime != b""  # KEEPTTL, or a new TTL will overwrite the old one anyway
     past: frozenset[bytes] = frozenset()
     if value is not None and (request.condition or request.lifetime == b"KEEPTTL"):
-        past = remove_expired(db, key, value, fields)
+        expired = find_expired(db, key, value, fields)
+        if len(expired) == len(value) and request.condition != b"FXX":
+            # All fields are overwritten. Deleting them first would delete the key with its TTL.
+            ctx.ks.expired_fields += len(expired)
+            db.changed(key, "hexpired", 0, expired)
+            past, keeps = frozenset(expired), False
+        else:
+            past = remove_expired(db, key, value, fields)
     if request.condition:
         found = 0
         if value is not None:
@@ -271,7 +279,6 @@ def hsetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
         if found != (len(fields) if request.condition == b"FXX" else 0):
             return 0
     value = db.write_or_create(key, Hash, value)
-    keeps = request.lifetime != b""  # KEEPTTL, or a new TTL will overwrite the old one anyway
     for field, content in zip(fields, contents, strict=True):
         value.set(field, content, ctx.config, keep_deadline=keeps)
     db.changed(key, "hset", len(fields), fields)

@@ -18,8 +18,8 @@ from pyredis.commands.args import INT64_MAX, INT64_MIN, NOT_FLOAT, integer, inte
 from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.data.keyspace.database import WRONGTYPE
 from pyredis.data.keyspace.field_expiry import (
+    purged,
     remove_expired,
-    sampled,
     unexpired,
     visible,
     without_expired,
@@ -144,7 +144,7 @@ def hmget(ctx: Context, key: bytes, *fields: bytes) -> Reply:
         return [None] * len(fields)
     if value.deadlines is None:
         return [*map(value.fields.get, fields)]
-    past = remove_expired(ctx.db, key, value, fields)
+    past = remove_expired(ctx.db, key, value, fields, reports_last=False)
     return [None if field in past else value.fields.get(field) for field in fields]
 
 
@@ -372,7 +372,7 @@ def hrandfield(ctx: Context, key: bytes, count: bytes | None = None, *more: byte
 def _sampled(ctx: Context, key: bytes) -> Hash | None:
     """Return the hash to pick random fields from, without expired fields; None if it has none."""
     value = ctx.db.read_as(key, Hash)
-    return None if value is None else sampled(ctx.db, key, value)
+    return None if value is None else purged(ctx.db, key, value)
 
 
 def _flat(value: Hash, fields: list[bytes]) -> list[bytes]:

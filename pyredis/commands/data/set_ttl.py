@@ -7,7 +7,7 @@ from typing import Final
 
 from pyredis.commands.data.field_ttl_args import Request
 from pyredis.commands.data.field_ttls import Outcome, expire, is_past, persist, report_ttls
-from pyredis.data.keyspace.field_expiry import KINDS, purged
+from pyredis.data.keyspace.field_expiry import KINDS, writable
 from pyredis.data.structures.sets import Set
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Reply
@@ -177,7 +177,7 @@ def saddex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     db = ctx.db
     value = db.write_as(key, Set)
     if value is not None:
-        value = purged(db, key, value)
+        value = writable(db, key, value, members)
     if request.condition:
         found = 0 if value is None else sum(member in value.members for member in members)
         if found != (len(members) if request.condition == b"MXX" else 0):

@@ -22,11 +22,11 @@ from pyredis.commands.data.scanning import parse_cursor, parse_scan, scan_reply
 from pyredis.data.keyspace.database import WRONGTYPE, Database
 from pyredis.data.keyspace.field_expiry import (
     has_expired,
+    is_present,
     living,
     purged,
-    remove_expired,
-    sampled,
     without_expired,
+    writable,
 )
 from pyredis.data.structures import hll
 from pyredis.data.structures.sets import Set, difference, intersection, union
@@ -64,7 +64,7 @@ def sadd(ctx: Context, key: bytes, *members: bytes) -> Reply:
     elif type(value) is not Set:
         raise Error(WRONGTYPE)
     elif value.deadlines is not None:
-        value = db.write_or_create(key, Set, purged(db, key, value))
+        value = db.write_or_create(key, Set, writable(db, key, value, members))
     added: int = value.add(members, ctx.config)
     if added:
         db.changed(key, "sadd", added)
@@ -132,12 +132,7 @@ def sismember(ctx: Context, key: bytes, member: bytes) -> Reply:
     value = ctx.db.read_as(key, Set)
     if value is None or member not in value.members:
         return 0
-    return 1 if value.deadlines is None else int(_has(ctx, key, value, member))
-
-
-def _has(ctx: Context, key: bytes, value: Set, member: bytes) -> bool:
-    """Return whether a set has a member that has not expired. A primary deletes one that has."""
-    return member in value.members and not remove_expired(ctx.db, key, value, (member,))
+    return 1 if value.deadlines is None else int(is_present(ctx.db, key, value, member))
 
 
 @command(
@@ -155,7 +150,7 @@ def smismember(ctx: Context, key: bytes, *members: bytes) -> Reply:
     if value is None:
         return [0] * len(members)
     if value.deadlines is not None:
-        return [int(_has(ctx, key, value, member)) for member in members]
+        return [int(is_present(ctx.db, key, value, member)) for member in members]
     held = value.members
     return [1 if member in held else 0 for member in members]
 
@@ -192,12 +187,12 @@ def smove(ctx: Context, source: bytes, destination: bytes, member: bytes) -> Rep
         return 0
     if type(source_set) is not Set or (target_set is not None and type(target_set) is not Set):
         raise Error(WRONGTYPE)
-    if not _has(ctx, source, source_set, member):
+    if not is_present(db, source, source_set, member):
         return 0
     if source_set is target_set:
         return 1
-    if target_set is not None and remove_expired(db, destination, target_set, (member,)):
-        target_set.remove(member)  # a writable replica has only hidden it
+    if target_set is not None and not is_present(db, destination, target_set, member):
+        target_set.remove(member)  # a writable replica only hides an expired one
     when_ms = source_set.deadline(member)
     source_set.remove(member)
     _removed(ctx, source, source_set, "srem", 1)
@@ -237,7 +232,7 @@ def spop(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> 
         return None
     if type(value) is not Set:
         raise Error(WRONGTYPE)
-    if value.deadlines is not None and purged(db, key, value) is None:
+    if value.deadlines is not None and writable(db, key, value, value.members) is None:
         return None
     member = value.pop(ctx.rng)
     db.changed(key, "spop")
@@ -250,7 +245,7 @@ def spop(ctx: Context, key: bytes, count: bytes | None = None, *more: bytes) -> 
 
 def _pop_many(ctx: Context, key: bytes, count: int) -> Reply:
     value = ctx.db.write_as(key, Set)
-    if value is None or count == 0 or purged(ctx.db, key, value) is None:
+    if value is None or count == 0 or writable(ctx.db, key, value, value.members) is None:
         return SetReply()
     if count < len(value.members):
         popped = value.pop_many(ctx.rng, count)
@@ -300,7 +295,7 @@ def srandmember(ctx: Context, key: bytes, count: bytes | None = None, *more: byt
 def _sampled(ctx: Context, key: bytes) -> Set | None:
     """Return the set to pick random members from, without expired ones; None if it has none."""
     value = ctx.db.read_as(key, Set)
-    return None if value is None else sampled(ctx.db, key, value)
+    return None if value is None else purged(ctx.db, key, value)
 
 
 type _View = Callable[[Database, bytes, Set], Set | None]

@@ -264,6 +264,12 @@ def _keysizes_hist_assert(ctx: Context, flag: bytes) -> Reply:
     return OK
 
 
+@_sub("ALLOCSIZE-SLOTS-ASSERT", 1, usage="<0|1>")
+def _allocsize_slots_assert(ctx: Context, flag: bytes) -> Reply:
+    """Accept the switch that makes Redis check its totals of memory by slot. None are kept here."""
+    return OK
+
+
 @_sub("PAUSE-CRON", 1, usage="<0|1>")
 def _pause_cron(ctx: Context, flag: bytes) -> Reply:
     """With 1, pause the server's periodic tasks; with 0, resume them."""

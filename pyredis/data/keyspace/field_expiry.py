@@ -26,8 +26,6 @@ from pyredis.data.structures.sets import Set
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
 
-NO_FIELDS: frozenset[bytes] = frozenset()
-
 
 class Kind(NamedTuple):
     """The names that a type uses in the commands and events for the TTLs of its fields."""
@@ -46,31 +44,39 @@ KINDS: Final[dict[type[Keyed], Kind]] = {
 
 def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None:
     """Return a field's value, or None if missing or expired. A primary deletes an expired one."""
-    if value.deadlines is not None and remove_expired(db, key, value, (field,)):
+    if value.deadlines is not None and not is_present(db, key, value, field):
         return None
     return value.fields.get(field)
 
 
+def is_present(db: Database, key: bytes, value: Keyed, field: bytes) -> bool:
+    """Return whether a field exists and has not expired. A primary deletes one that has."""
+    return field in value and not remove_expired(db, key, value, (field,), reports_last=False)
+
+
+def find_expired(db: Database, key: bytes, value: Keyed, fields: Iterable[bytes]) -> list[bytes]:
+    """Return those of ``fields`` that have expired, each once, leaving the collection as it is."""
+    ks = db.ks
+    if value.deadlines is None or ks.ignore_expiry or ks.shows_expired:
+        return []
+    when = value.deadlines.when
+    now_ms = ks.now_ms
+    past = [field for field in dict.fromkeys(fields) if when.get(field, now_ms) < now_ms]
+    if past:
+        ks.note_seen_expired(db, key)
+    return past
+
+
 def remove_expired(
-    db: Database, key: bytes, value: Keyed, fields: Iterable[bytes]
+    db: Database, key: bytes, value: Keyed, fields: Iterable[bytes], *, reports_last: bool = True
 ) -> frozenset[bytes]:
     """Return those of ``fields`` that have expired, deleting them if this server may expire data.
 
     On a replica they stay in the collection. If the last field is deleted, so is the key.
     """
-    ks = db.ks
-    if value.deadlines is None or ks.ignore_expiry or ks.shows_expired:
-        return NO_FIELDS
-    when = value.deadlines.when
-    now_ms = ks.now_ms
-    past: dict[bytes, None] = {}  # in order, without repeats
-    for field in fields:
-        if when.get(field, now_ms) < now_ms:
-            past[field] = None
-    if not past:
-        return NO_FIELDS
-    if ks.lookups_delete_expired:
-        delete_expired(db, key, value, list(past))
+    past = find_expired(db, key, value, fields)
+    if past and db.ks.lookups_delete_expired:
+        delete_expired(db, key, value, past, reports_last=reports_last)
     return frozenset(past)
 
 
@@ -113,34 +119,48 @@ def living[Collection: Keyed](db: Database, key: bytes, value: Collection) -> Co
 
 
 def purged[Collection: Keyed](db: Database, key: bytes, value: Collection) -> Collection | None:
-    """Delete all expired fields before a write. Return the collection, or None if it is gone.
+    """Return the collection without its expired fields, for reading, or None if none is left.
 
-    As with an expired key, a writable replica does so too.
+    A primary deletes them. A replica returns a copy, even if it is writable: the primary may have
+    extended their TTLs, with a command that is still on its way.
     """
+    if not db.ks.lookups_delete_expired:
+        return living(db, key, value) or None
     if has_expired(db, key, value):
         delete_all_expired(db, key)
     return value or None
 
 
-def sampled[Collection: Keyed](db: Database, key: bytes, value: Collection) -> Collection | None:
-    """Return a collection without expired fields for random sampling, or None if none is left.
+def writable[Collection: Keyed](
+    db: Database, key: bytes, value: Collection, fields: Iterable[bytes]
+) -> Collection | None:
+    """Delete expired fields before a write to ``fields``. Return the collection, or None if gone.
 
-    A primary deletes the expired fields; a server that may not expire data returns a filtered copy.
+    A primary deletes all expired fields, and a writable replica only those among ``fields``.
     """
-    if value.deadlines is None:
-        return value
-    return purged(db, key, value) if db.ks.may_expire else living(db, key, value) or None
+    if db.ks.lookups_delete_expired:
+        return purged(db, key, value)
+    if has_expired(db, key, value) and (past := find_expired(db, key, value, fields)):
+        delete_expired(db, key, value, past)
+    return value or None
 
 
-def delete_expired(db: Database, key: bytes, value: Keyed, fields: Sequence[bytes]) -> None:
-    """Delete expired fields and propagate that for each; delete the key if no field is left."""
+def delete_expired(
+    db: Database, key: bytes, value: Keyed, fields: Sequence[bytes], *, reports_last: bool = True
+) -> None:
+    """Delete expired fields and propagate that for each; delete the key if no field is left.
+
+    Without ``reports_last``, the field that empties the key has no event but the key's `del`. Redis
+    does that in plain lookups such as HGET and SISMEMBER.
+    """
     ks = db.ks
     kind = KINDS[type(value)]
     for field in fields:
         value.remove(field)
         ks.propagate(db.index, (kind.removal, key, field), is_side_effect=True)
     ks.expired_fields += len(fields)
-    db.changed(key, kind.letter + "expired", 0, fields)
+    if reported := fields if value or reports_last else fields[:-1]:
+        db.changed(key, kind.letter + "expired", 0, reported)
     if not value:
         db.remove(key)
         db.changed(key, "del", 0)

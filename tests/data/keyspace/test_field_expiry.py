@@ -12,6 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
 
 from pyredis.data.datatypes.digest import ZERO
 from pyredis.data.keyspace.digest import value_digest
+from tests.commands.propagation import Pair
 from tests.support import EngineClient, Listener, new_client
 from tests.support.clocks import TickingClock
 from tests.support.observe import Observer
@@ -35,8 +36,6 @@ NAMING = {
     "HINCRBY h a 5": 5,
     "HINCRBYFLOAT h a 5": b"5",
     "HSETNX h a 5": 1,
-    "HEXPIRE h 10 FIELDS 1 a": [-2],
-    "HPERSIST h FIELDS 1 a": [-2],
     "HGETEX h EX 10 FIELDS 1 a": [None],
     "HGETDEL h FIELDS 1 a": [None],
     "HSETEX h FXX FIELDS 1 a 1": 0,
@@ -48,6 +47,8 @@ LISTING = {
     "HSCAN h 0": [b"0", [b"c", b"3"]],
     "HSCAN h 0 NOVALUES": [b"0", [b"c"]],
     "HTTL h FIELDS 3 a b c": [-2, -2, 10],
+    "HEXPIRE h 10 FIELDS 1 a": [-2],
+    "HPERSIST h FIELDS 1 a": [-2],
 }
 
 
@@ -97,10 +98,31 @@ def test_expiry_of_the_last_field_deletes_the_hash(partly_expired: EngineClient)
     assert (client("EXISTS", "h"), client("HLEN", "h")) == (1, 3)
     observe = Observer(client).after
     observe("HGET", "h", "a"), observe("HGET", "h", "b")
-    assert observe("HGET", "h", "c") == (["0:h hexpired", "0:h del"], ["0:HDEL h c"])
+    assert observe("HGET", "h", "c") == (["0:h del"], ["0:HDEL h c"])
     assert client("EXISTS", "h") == 0
     assert client("HINCRBY", "h", "c", 1) == 1
     assert client("HTTL", "h", "FIELDS", 1, "c") == [-1]
+
+
+@pytest.mark.parametrize(
+    ("fields", "events"), [("a", ["0:h del"]), ("a b", ["0:h hexpired", "0:h del"])]
+)
+def test_hmget_reports_the_last_field_only_as_a_deletion(
+    client: EngineClient, fields: str, events: list[str]
+) -> None:
+    for field in fields.split():
+        client("HSETEX", "h", "PX", 10, "FIELDS", 1, field, 1)
+    client.clock.advance(11)
+    assert Observer(client).after("HMGET", "h", "a", "b")[0] == events
+
+
+@pytest.mark.parametrize("option", ["FNX", "KEEPTTL"])
+def test_overwriting_the_last_expired_field_keeps_the_ttl_of_the_key(option: str) -> None:
+    pair = Pair()
+    pair.run_script("HSETEX h PX 10 FIELDS 1 a old; EXPIRE h 100")
+    pair.primary.clock.advance(11)
+    assert pair.run("HSETEX", "h", option, "FIELDS", 1, "a", "new") == 1
+    assert (pair.run("HGET", "h", "a"), pair.run("TTL", "h")) == (b"new", 100)
 
 
 def test_hrandfield_deletes_expired_fields_first(partly_expired: EngineClient) -> None:

@@ -55,9 +55,11 @@ class Cause(NamedTuple):
 LAZY = Cause(KEY_TTL, read_too_late, "DEL k", ["expired"], ["expired_keys"])
 ACTIVE = LAZY._replace(trigger=wait_for_the_cycle, counters=["expired_keys", "expired_keys_active"])
 EVICTION = Cause(KEY_TTL, lower_the_limit, "DEL k", ["evicted"], ["evicted_keys"])
-LAZY_FIELD = Cause(FIELD_TTL, read_too_late, "HDEL k f", ["hexpired", "del"], ["expired_subkeys"])
+LAZY_FIELD = Cause(FIELD_TTL, read_too_late, "HDEL k f", ["del"], ["expired_subkeys"])
 ACTIVE_FIELD = LAZY_FIELD._replace(
-    trigger=wait_for_the_cycle, counters=["expired_subkeys", "expired_subkeys_active"]
+    trigger=wait_for_the_cycle,
+    events=["hexpired", "del"],
+    counters=["expired_subkeys", "expired_subkeys_active"],
 )
 OF_KEYS = {"lazy": LAZY, "active": ACTIVE, "eviction": EVICTION}
 CAUSES = {**OF_KEYS, "lazy field": LAZY_FIELD, "active field": ACTIVE_FIELD}
