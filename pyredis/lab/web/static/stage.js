@@ -120,7 +120,7 @@ export class Stage {
           .recentFates(time)
           .filter(({ change }) => change === "taken-back")
           .map(({ node: to, fields }) =>
-            this.#labelled(fields.source, to, "move", "move", "data", SHIFTS.fault, true),
+            this.#labelled(fields.source, to, "move", "move", "data", SHIFTS.message, true),
           ),
       !observer && this.#traffic(time, event, node, network),
     ];
