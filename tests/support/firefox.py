@@ -33,6 +33,8 @@ class Firefox:
         self.session = session
 
     def goto(self, url: str) -> None:
+        """Open a page. Nothing of the previous one can be found afterwards."""
+        self.session.navigate("about:blank")
         self.session.navigate(url)
 
     def find(self, selector: str, text: str = "") -> Any:
