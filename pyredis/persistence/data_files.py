@@ -135,8 +135,9 @@ class DataFiles:
                 name = label_of(*file).name
         self._set_snapshots(name)
         if name:
-            self.journal.begin_part(name)
-        self.journal.on_save_end(name, ok=True)
+            self.journal.restart(name)
+        else:
+            self.journal.on_save_end(name, ok=True)
 
     def _set_snapshots(self, *names: str) -> None:
         self.snapshots = names

@@ -64,7 +64,7 @@ class DataLoader:
         self.on_loaded: list[Callable[[Dataset], None]] = []  # run if it has loaded only a snapshot
         self._label = Label()  # of the snapshot
         self._journal: dict[str, Mapping[str, str]] = {}  # the files that continue the snapshot
-        self._has_journal_writes = False
+        self._has_journal = self._has_journal_writes = False
 
     def connect(self, disk: Disk) -> None:
         """Set the disk to load from. This must precede ``begin_loading``."""
@@ -83,7 +83,7 @@ class DataLoader:
     @property
     def has_found_log(self) -> bool:
         """Whether the start has found a journal or an AOF to load, even one without writes."""
-        return bool(self._journal) or "aof" in self.sources or self.is_damaged
+        return self._has_journal or "aof" in self.sources
 
     # At startup
 
@@ -122,7 +122,7 @@ class DataLoader:
         may_load = config.save or (
             config.appendonly and not self._saver.claims.is_snapshot_foreign()
         )
-        has_journal = bool(may_load and journal_files.all_files(snapshot))
+        has_journal = self._has_journal = bool(may_load and journal_files.all_files(snapshot))
         with contextlib.suppress(OSError):  # If the snapshot is needed, loading it reports that.
             if has_journal or config.notes_positions:
                 self._label = label_of(*snapshot)

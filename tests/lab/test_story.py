@@ -234,7 +234,7 @@ def test_each_condition_points_at_its_rule_or_at_the_branch_of_its_reason_code(
         source = sources[f"{each['file']}:{each['function']}"]
         first, *rest = source["text"].splitlines()[each["line"] - source["line"] :]
         if each["name"] in Ineligibility.__members__:
-            assert first.split()[0] == "if", each
+            assert first.split()[0] in ("if", "elif"), each
             assert next(line for line in rest if "return" in line).endswith(each["name"]), each
         else:
             assert first.lstrip().startswith(f"def {each['function']}("), each

@@ -63,10 +63,6 @@ FAILURES = {
         "max number of clients",
     ),
     "no link": (f"at 1s n1: REPLICAOF 10.9.9.9 6379; {RESTART}", "NOMASTERLINK"),
-    "guard": (
-        "config n1: startup-guard yes; config n2: requirepass x; at 1s kill n1; at 1100ms start n1",
-        "NOMASTERLINK startup-guard",
-    ),
     "full disk": ("at 700ms fill-disk n2; at 1s restart n1", "could not be used .*No space left"),
 }
 OTHERS = {

@@ -221,11 +221,12 @@ def test_damaged_aof_stops_the_startup(tmp_path: Path) -> None:
     with running(tmp_path) as node:
         node.client()("SET", "a", 1)
     with open(tmp_path / "appendonlydir/appendonly.aof.1.incr.aof", "ab") as file:
+        size = file.tell()
         file.write(bytes(100))
     with running(tmp_path, wait=False) as node:
         assert node.finish() == 1
         assert "Bad file format reading the append only file" in node.log
-        assert "the file is valid up to offset 50" in node.log
+        assert f"the file is valid up to offset {size}" in node.log
     with running(tmp_path, "--aof-load-corrupt-tail-max-size", "1024") as node:
         assert node.client()("GET", "a") == b"1"
 

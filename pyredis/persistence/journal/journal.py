@@ -93,7 +93,9 @@ class Journal:
         assert self._snapshot is not None
         disk = self._snapshot.disk
         self.is_ours = True
-        self._delete_all_but(chain)
+        self._awaits_save = False
+        # Adding a part syncs the directory anyway, and a slow disk should be asked only once.
+        self._delete_all_but(chain, syncs=bool(chain) or not self._is_wanted)
         if not self._is_wanted:
             return
         with self._pausing_on_error():
@@ -107,6 +109,12 @@ class Journal:
                 self._add_part(name)
             self._measure()
             self._set_whole(is_whole=True)
+
+    def restart(self, name: str) -> None:
+        """Begin again after the snapshot ``name``, which has replaced the data."""
+        self._follow_folder()
+        if self._snapshot is not None and (self._engine.config.save or self.is_ours):
+            self.resume(name, {})
 
     def repair(self) -> None:
         """Replace a damaged journal with a rewritten one, while no client is served yet."""
@@ -128,13 +136,14 @@ class Journal:
         if self._snapshot is not None and self.is_ours:
             self._delete_all_but(())
 
-    def _delete_all_but(self, needed: Container[str]) -> None:
+    def _delete_all_but(self, needed: Container[str], *, syncs: bool = True) -> None:
         """Delete files durably. One that came back could continue an older snapshot again."""
         assert self._snapshot is not None
         if names := [each for each in files.all_files(self._snapshot) if each not in needed]:
             remove_all(self._snapshot.disk, names)
-            with contextlib.suppress(OSError):
-                self._snapshot.disk.sync_directory()
+            if syncs:
+                with contextlib.suppress(OSError):
+                    self._snapshot.disk.sync_directory()
 
     def finish(self, *, removes: bool) -> None:
         """End the journal, because the process exits."""
@@ -268,7 +277,6 @@ class Journal:
         try:
             disk.copy_access(self._snapshot.name, part)
             file.write(as_annotations(fields))
-            file.sync()
             disk.sync_directory()
         except OSError:
             remove_all(disk, [part])
@@ -276,6 +284,7 @@ class Journal:
             raise
         self._parts[name] = part
         self._append_to(file)
+        self.feed.progress.synced_size = 0  # The next fsync covers the first lines.
 
     def _measure(self) -> None:
         """Note the sizes that decide on a rewrite. Raises OSError."""
@@ -298,6 +307,10 @@ class Journal:
             return
         self._awaits_save = False
         self.is_ours = True
+        if is_rewrite:
+            self.sync()  # A base counts only with the part that names it.
+            if name not in self._parts:
+                return
         if name not in self._parts:  # It has paused since the save began, or is off.
             self.remove()
             return

@@ -72,9 +72,10 @@ def _migrated(old: dict[str, Any]) -> Record:
 
 def _is_urgent(before: Record | None, record: Record) -> bool:
     """Return whether a start could trust the wrong files if a power cut undid this change."""
-    if before is None or record.complete == STOPPED:
+    if before is None or STOPPED in (before.complete, record.complete):
         return True
-    return not set(before.snapshots.split()).issuperset(record.snapshots.split())
+    is_known = set(before.snapshots.split()).issuperset(record.snapshots.split())
+    return not (is_known or record.primary)  # A replica takes nothing back.
 
 
 class RecordFile:
@@ -84,7 +85,6 @@ class RecordFile:
         self._saver = saver
         self._name = ""
         self._has_warned = False
-        self._is_current = False  # this process has written the file, and it holds ``record``
         self.record: Record | None = None
 
     def load(self) -> None:
@@ -102,7 +102,7 @@ class RecordFile:
     def remove(self) -> None:
         """Delete the file."""
         if self.record is not None and (disk := self._saver.disk) is not None:
-            self.record, self._is_current = None, False
+            self.record = None
             with suppress(OSError):
                 disk.remove(self._name)
                 disk.sync_directory()
@@ -113,12 +113,10 @@ class RecordFile:
         self.record = record
         if record == before or disk is None:
             return
-        was_current, self._is_current = self._is_current, False
         try:
             if not record.complete:
                 self._cut_last_line(disk)
-            self._write(disk, record, replaces=not was_current or _is_urgent(before, record))
-            self._is_current = True
+            self._write(disk, record, waits=_is_urgent(before, record))
         except (OSError, StoreError) as error:
             if record.complete == STOPPED:
                 with suppress(OSError), closing(disk.create(self._name)) as output:
@@ -138,13 +136,16 @@ class RecordFile:
                 with closing(disk.append(self._name)) as output:
                     output.truncate(len(start))
 
-    def _write(self, disk: Disk, record: Record, *, replaces: bool) -> None:
+    def _write(self, disk: Disk, record: Record, *, waits: bool) -> None:
         fields, name = record._asdict(), self._name
         complete = fields.pop("complete").encode()
         text = load("json").dumps(fields).encode() + (_COMPLETE + complete if complete else b"")
-        if replaces or not disk.exists(name) or disk.size(name) > _REPLACE_AT_BYTES:
+        if not disk.exists(name) or disk.size(name) > _REPLACE_AT_BYTES:
             store(disk, name, f"temp-{name}", [text], space=self._saver.space)
         else:
             with closing(disk.append(name)) as output:
                 output.write(b"\n" + text)
-                output.sync_in_background()
+                if waits:
+                    output.sync()
+                else:
+                    output.sync_in_background()
