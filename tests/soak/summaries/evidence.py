@@ -21,7 +21,7 @@ from pyredis.sentinel.server import explain as sentinel_explain
 class Service(NamedTuple):
     """A reply that has served a client."""
 
-    time_us: int  # when it was sent
+    time_us: int  # when it was sent; or when it arrived, if it has held up the next operation
     node: str
     write: int | None  # the number of the write that it acknowledged
 
@@ -67,8 +67,10 @@ class Evidence:
         if kind == "data":
             self._arrived[fields[1]] = fields[0]
         elif kind in ("ack", "served"):
-            reply = self._last_reply[self._arrived[fields[0]]]
-            self.services[fields[0]].append(Service(*reply, fields[1] if kind == "ack" else None))
+            sent_us, node = self._last_reply[self._arrived[fields[0]]]
+            is_late = time_us - sent_us >= self.run.clients[fields[0]].load.interval_us
+            write = fields[1] if kind == "ack" else None
+            self.services[fields[0]].append(Service(time_us if is_late else sent_us, node, write))
         elif kind in ("down", "pause"):
             self.codes[fields[0]].append((time_us, set()))
 
