@@ -57,15 +57,18 @@ class Keys:
         layers: list[Any] = [function]
         while _is_opaque(layers[-1]):
             layers.append(layers[-1].__wrapped__)
-        self._is_opaque = len(layers) > 1
-        self._signature = _signature(layers[-1])
+        outer = _signature(layers[-1])
+        # A wrapper may also be the function of a partial, or the ``__call__`` of an object.
+        self._signature = _signature(layers[-1], follow_wrapped=_is_variadic(outer))
+        self._is_opaque = len(layers) > 1 or list(self._signature.parameters) != list(
+            outer.parameters
+        )
         self._defaults = set()
-        for parameter in (
-            each for layer in layers for each in _signature(layer).parameters.values()
-        ):
-            if parameter.default is not parameter.empty:
-                with suppress(TypeError):  # then no call can give it
-                    self._defaults.add(_text(parameter.default, is_exact=False))
+        for signature in (*map(_signature, layers), self._signature):
+            for parameter in signature.parameters.values():
+                if parameter.default is not parameter.empty:
+                    with suppress(TypeError):  # then no call can give it
+                        self._defaults.add(_text(parameter.default, is_exact=False))
         self._key = key and self.callback("key", key)
         self._class_name = class_name(function)
         first_parameter = next(iter(self._signature.parameters), "")
@@ -119,11 +122,13 @@ class Keys:
         return f"{self.prefix}{text})", variant
 
 
-def _signature(function: Callable[..., object]) -> inspect.Signature:
-    """Return a function's own signature. Its annotations may name what is not defined yet."""
+def _signature(
+    function: Callable[..., object], *, follow_wrapped: bool = False
+) -> inspect.Signature:
+    """Return a function's signature. Its annotations may name what is not defined yet."""
     lazily = annotationlib.Format.FORWARDREF
     try:
-        return inspect.signature(function, follow_wrapped=False, annotation_format=lazily)
+        return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=lazily)
     except ValueError:  # it is written in C
         return inspect.signature(lambda *args, **kwargs: None)
 

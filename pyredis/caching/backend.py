@@ -7,9 +7,9 @@ take effect at any later time; ``scripts.py`` says why that does no harm.
 Only Redis' silence counts against the timeout, not the time that this process needs. A burst of
 callers therefore queues here, where it costs nothing, and only a few commands are under way.
 
-A client is *plain* if it is one of redis-py, and not a proxy or one with its own
-``execute_command``. Any other may send each caller to other keys, so callers then share nothing. An
-own ``execute_command`` gets each command singly and in the caller's thread, whose state it may use.
+A client is *plain* if only redis-py's code decides where a command goes. Any other may send each
+caller to other keys, so callers then share nothing. Unless it is a mere proxy of a plain client, it
+gets each command singly and in the caller's thread.
 """
 
 import contextvars
@@ -20,6 +20,7 @@ import threading
 import time
 from collections import OrderedDict, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -33,22 +34,14 @@ from redis.crc import key_slot
 from pyredis.caching import clock
 from pyredis.caching.errors import UnavailableError
 from pyredis.caching.policy import milliseconds
-from pyredis.caching.scripts import PROBE, SCAN, Script
-from pyredis.caching.steps import (
-    INTERRUPTIONS,
-    POLL,
-    Call,
-    Driver,
-    Origin,
-    Steps,
-    log,
-)
+from pyredis.caching.scripts import HAS_LEASE, PROBE, SCAN, Script
+from pyredis.caching.steps import INTERRUPTIONS, POLL, Call, Driver, Origin, Steps, log
 
 _ERRORS = (exceptions.RedisError, exceptions.RedisClusterException, OSError)
 # Some of redis-py's pools raise a plain ConnectionError when they are full, with these messages.
 _FULL_POOL = ("Too many connections", "No connection available.")
 _CLIENTS = (redis.Redis, redis.RedisCluster, redis.asyncio.Redis, redis.asyncio.RedisCluster)
-_ROUTING = ("execute_command", "_execute_command", "connection_pool")  # they decide where keys are
+_ROUTING = ("execute_command", "_execute_command", "connection_pool", "__getattribute__")
 _SLICES = 10  # A timeout is waited for in this many parts.
 _TIMEOUTS_MAX = 10  # the limit of a probe, and of a wait that is not due to Redis
 _IN_FLIGHT_MAX = 16  # commands with the same script and node
@@ -143,8 +136,11 @@ class Backend:
             return self._given
         if (pinned := _pinned.get(None)) is not None:
             return pinned
-        target = getattr(self._given.execute_command, "__self__", None)
-        return target if isinstance(target, _CLIENTS) else self._given
+        method = self._given.execute_command
+        target = getattr(method, "__self__", None)  # a wrapper of the method may pass this on
+        if isinstance(target, _CLIENTS) and type(method) is type(target.execute_command):
+            return target
+        return self._given
 
     def origin(self) -> Origin:
         """Return what lets background work act for the present caller."""
@@ -153,6 +149,28 @@ class Backend:
         context = contextvars.copy_context()
         context.run(_pinned.set, self._client)
         return partial(self._driver.within, context)
+
+    def check_origin(self, key: bytes, owner: str) -> Steps[None]:
+        """Raise TypeError if background work does not find a lease that the caller has.
+
+        It would then also miss the key of an invalidation that it must repeat.
+        """
+        if self.is_async or _is_plain(self._client):
+            return
+        cause = None
+        try:
+            if (yield from self.origin()(self.run(HAS_LEASE, [key], owner))):
+                return
+        except UnavailableError:
+            return
+        except Exception as error:
+            cause = error
+        with suppress(UnavailableError):
+            if (yield from self.run(HAS_LEASE, [key], owner)):  # so it has not merely ended
+                raise TypeError(
+                    "The client reaches other keys in another thread, so invalidations could be "
+                    "lost. Let it use a ContextVar in place of thread-local state."
+                ) from cause
 
     def run(
         self, script: Script, keys: Sequence[bytes], *arguments: object, is_vital: bool = False
@@ -559,9 +577,16 @@ def _is_plain(client: Any) -> bool:
     kind = type(client)
     if "execute_command" in getattr(client, "__dict__", ()):
         return False
-    return kind in _CLIENTS or any(
+    if kind not in _CLIENTS and not any(
         issubclass(kind, base) and all(getattr(kind, n, 0) == getattr(base, n, 0) for n in _ROUTING)
         for base in _CLIENTS
+    ):
+        return False
+    if (pool := getattr(client, "connection_pool", None)) is None:  # in a cluster
+        return True
+    send = getattr(pool.connection_class, "send_command", redis.Connection.send_command)
+    return pool.get_connection.__module__.startswith("redis.") and send.__module__.startswith(
+        "redis."
     )
 
 

@@ -225,7 +225,9 @@ class Reading[D: Driver](Logic[D]):
         started = clock.now()
         with self._leased(leased):
             try:
-                yield from self._note_tags(leased)
+                if leased:
+                    yield from self._backend.check_origin(leased[0].key, leased[0].token)
+                    yield from self._note_tags(leased)
                 values = yield from self._take_queued(requests)
                 for each in _open(requests):
                     if each.verdict is Verdict.PASS:
@@ -247,7 +249,7 @@ class Reading[D: Driver](Logic[D]):
 
     def _note_tags(self, requests: Sequence[Request]) -> Steps[None]:
         """Note the versions that the tags have before the load."""
-        if requests and (tags := requests[0].policy.tags):
+        if tags := requests[0].policy.tags:
             recorded = (yield from self._tags.versions(tags)).record(tags)
             for each in requests:
                 if recorded is None:  # the value could not be invalidated, so it is not stored

@@ -171,6 +171,8 @@ keep_for(10 * lease)
 )
 """Extend a lease. That of a loader that seems to hang ends, but it may still store its value."""
 
+HAS_LEASE = Script("return redis.pcall('HGET', key, 'owner') == ARGV[1]")
+
 STORE = Script(
     _OWN,
     """

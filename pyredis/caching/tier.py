@@ -61,8 +61,8 @@ class LocalTier:
             self._size = 0
             self.discard(None)
             log.warning(
-                "The second tier is off: the client is a proxy or has its own execute_command, so "
-                "the cache cannot know which keys to watch."
+                "The second tier is off: the client is a proxy or routes commands in its own way, "
+                "so the cache cannot know which keys to watch."
             )
         if self._subscribed and self._backend.is_async:
             yield partial(self._driver.sleep, 0)
@@ -93,7 +93,7 @@ class LocalTier:
 
     def fill(self, slot: Slot | None, entry: Entry, demands: Demands) -> None:
         """Fill a reserved slot, and subscribe to invalidations from all primaries if needed."""
-        if slot is None or entry.verdict != Verdict.HIT.value or entry.tags:
+        if slot is None or entry.verdict != Verdict.HIT.value:
             return
         # After a redirection, the value came from another node than the client's slot map names.
         nodes = self._backend.primaries()

@@ -43,6 +43,7 @@ class Writing[D: Driver](Logic[D]):
 
     def _clear(self, prefix: str) -> Steps[bool]:
         found = yield from self._backend.scan(self._key(prefix))
+        self._tier.discard(None)  # after a flush, its message may still be on its way
         yield from self._changes.delete_all(
             [key for key in found if not key.startswith(self._own_keys)]
         )
@@ -87,6 +88,7 @@ class Writing[D: Driver](Logic[D]):
         began_at = yield from self._changes.delete(
             request.key, scripts.BEGIN_WRITE, request.token, lease_ms
         )
+        yield from self._backend.check_origin(request.key, request.token)
         versions = yield from self._tags.versions(request.policy.tags)
         if (tags := versions.record(request.policy.tags)) is not None:
             request.tags = tags

@@ -162,3 +162,23 @@ def test_nested_loads_without_a_cycle_end(pyredis_server, seed, uses_pool):
 
     with ThreadPoolExecutor() as callers:
         assert list(callers.map(run, shares)) == [{k: plain(k) for k in each} for each in shares]
+
+
+@pytest.mark.parametrize("kind", ["partial", "object"])
+def test_a_wrapper_is_also_found_behind_another_callable(pyredis_client, kind):
+    table = {1: "old"}
+
+    def read(_, page=1):
+        return table[page]
+
+    wrapper = functools.wraps(read)(lambda *args, **kwargs: read(*args, **kwargs))
+    callables = {
+        "partial": functools.partial(wrapper, "database"),
+        "object": type("Reader", (), {"__call__": wrapper})(),
+    }
+    with Cache(pyredis_client) as cache:
+        function = cached(cache, name="read")(callables[kind])
+        assert function(1) == "old"
+        table[1] = "new"
+        function.invalidate(page=1)
+        assert function(1) == "new"

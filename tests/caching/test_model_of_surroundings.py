@@ -9,6 +9,7 @@ import random
 import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 
 import pytest
 import redis
@@ -30,13 +31,40 @@ class Proxy:
         return getattr(self._find(), name)
 
 
+def with_prefix(tenant, command):
+    if command[0] not in ("EVAL", "EVALSHA"):
+        return command
+    end = 3 + command[2]
+    return *command[:3], *(b"%d/%b" % (tenant, key) for key in command[3:end]), *command[end:]
+
+
 class Prefixing(redis.Redis):
     def execute_command(self, *command, **options):
-        if command[0] in ("EVAL", "EVALSHA"):
-            end = 3 + command[2]
-            keys = [b"%d/%b" % (self.tenant(), key) for key in command[3:end]]
-            command = *command[:3], *keys, *command[end:]
-        return super().execute_command(*command, **options)
+        return super().execute_command(*with_prefix(self.tenant(), command), **options)
+
+
+class PrefixingMethod(Proxy):
+    """Has all the attributes of the method that it wraps, like a wrapper of the library wrapt."""
+
+    def __call__(self, *command, **options):
+        return self._find()(*with_prefix(self.tenant(), command), **options)
+
+
+class PrefixingConnection(redis.Connection):
+    def __init__(self, tenant, **options):
+        super().__init__(**options)
+        self.tenant = tenant
+
+    def send_command(self, *command, **options):
+        super().send_command(*with_prefix(self.tenant(), command), **options)
+
+
+class RoutingPool(redis.ConnectionPool):
+    def get_connection(self):
+        return self.clients[self.tenant()].connection_pool.get_connection()
+
+    def release(self, connection):
+        self.clients[connection.db].connection_pool.release(connection)
 
 
 class Tenants:
@@ -61,11 +89,24 @@ class Tenants:
     def client(self):
         if self.kind == "fake":
             return FakeRedis(server=self.fake)
+        address = {"host": self.server.host, "port": self.server.port}
         if "prefix" in self.kind:
-            client = Prefixing(self.server.host, self.server.port, retry=None)
+            client = Prefixing(**address, retry=None)
             client.tenant = self.tenant
             return client
+        if self.kind == "connection":
+            pool = redis.ConnectionPool(PrefixingConnection, tenant=self.tenant, **address)
+            return redis.Redis(connection_pool=pool)
         clients = [self.server.client(db=number, retry=None) for number in range(3)]
+        if "pool" in self.kind:
+            pool = RoutingPool(**address)
+            pool.clients, pool.tenant = clients, self.tenant
+            return redis.Redis(connection_pool=pool)
+        if self.kind == "wrapper":
+            client = Proxy(lambda: clients[1])
+            client.execute_command = PrefixingMethod(lambda: clients[1].execute_command)
+            client.execute_command.tenant = self.tenant
+            return client
         return Proxy(lambda: clients[self.tenant()]) if "proxy" in self.kind else clients[1]
 
     def read(self, cache, table):
@@ -90,7 +131,7 @@ class Tenants:
                 assert writes == [(key, value)]
 
 
-CLIENTS = ["plain", "fake", "proxy", "proxy by thread", "prefix", "prefix by thread"]
+CLIENTS = ["plain", "fake", "proxy", "proxy by thread", "prefix", "pool", "wrapper", "connection"]
 
 
 @pytest.mark.sample(3)
@@ -131,7 +172,7 @@ def test_tenants_share_no_load_in_an_outage(pyredis_server, kind):
         assert (list(pool.map(read, [1, 2, 1])), first.result()) == ([1, 2, 1], 1)
 
 
-@pytest.mark.parametrize("kind", ["proxy", "proxy by thread", "prefix"])
+@pytest.mark.parametrize("kind", CLIENTS[2:])
 def test_a_failed_invalidation_is_repeated_for_its_own_tenant(pyredis_server, kind):
     model = Tenants(kind, pyredis_server, None)
     with Cache(model.client(), retry_after=0.01) as cache, Cache(model.client()) as other:
@@ -150,6 +191,30 @@ def test_a_failed_invalidation_is_repeated_for_its_own_tenant(pyredis_server, ki
             eventually(lambda: other.get("k") is None)
 
 
+@pytest.mark.parametrize("kind", ["prefix by thread", "pool by thread"])
+def test_a_client_whose_keys_depend_on_the_thread_is_refused(pyredis_server, kind):
+    """A failed invalidation is repeated in another thread, where it would miss its key."""
+    with Cache(Tenants(kind, pyredis_server, None).client()) as cache:
+        for use in (
+            partial(cache.get, "k", broken),
+            partial(cache.get_many, KEYS, broken),
+            partial(cache.write_through, "k", 1, broken),
+        ):
+            with pytest.raises(TypeError, match="ContextVar"):
+                use()
+
+
+def test_clear_empties_the_second_tier_although_it_finds_no_key(pyredis_server, monkeypatch):
+    with Cache(pyredis_server.client(), local_size=1, local_ttl=1000) as cache:
+        eventually(lambda: cache.get("k", lambda: 1) and cache.stats["local_hits"])
+        # As after the flush between two tests, whose message may still be on its way.
+        monkeypatch.setattr("pyredis.caching.backend.Backend.scan", lambda *_: (yield set))
+        cache.clear()
+        hits = cache.stats["local_hits"]
+        cache.get("k")
+        assert cache.stats["local_hits"] == hits
+
+
 def test_a_client_that_fails_in_the_background_fails_no_read(pyredis_server, caplog):
     model = Tenants("prefix by thread", pyredis_server, None)
     client = model.client()
@@ -158,7 +223,7 @@ def test_a_client_that_fails_in_the_background_fails_no_read(pyredis_server, cap
         pyredis_server.faults.fail_next("ERR failure", command="EVALSHA")
         with pytest.raises(UnavailableError):
             cache.invalidate("k")
-        assert cache.get("k", lambda: 1) == 1
+        assert cache.get("k", default=1) == 1
     assert "may be outdated" in caplog.text
 
 
