@@ -52,7 +52,8 @@ class Cache(Reading[ThreadDriver], Writing[ThreadDriver]):
             ValueError: The key begins with ``{#``, which is reserved, or an option is out of range.
             Exception: Whatever the loader raises, unless ``stale_if_error`` supplies a value.
         """
-        return self._driver.run(self._get(key, loader, default, options))
+        request = self._request(key, self._terms(options))
+        return self._driver.run(self._get(request, loader, default))
 
     def get_many(
         self, keys: Iterable[str], loader: BulkLoader | None = None, **options: Unpack[Options]
@@ -247,7 +248,8 @@ class AsyncCache(Reading[TaskDriver], Writing[TaskDriver]):
         **options: Unpack[Options],
     ) -> Any:
         """See ``Cache.get``. If the loading caller is cancelled, a waiting one takes over."""
-        return await self._driver.run(self._get(key, loader, default, options))
+        request = self._request(key, self._terms(options))
+        return await self._driver.run(self._get(request, loader, default))
 
     async def get_many(
         self, keys: Iterable[str], loader: BulkLoader | None = None, **options: Unpack[Options]

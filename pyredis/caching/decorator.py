@@ -9,7 +9,8 @@ from typing import Any, Concatenate, Protocol, Unpack, cast, overload
 
 from pyredis.caching.arguments import Keys, class_name
 from pyredis.caching.cache import AsyncCache, Cache
-from pyredis.caching.policy import Options, UntaggedOptions, override
+from pyredis.caching.policy import Options, UntaggedOptions
+from pyredis.caching.request import Terms
 from pyredis.caching.steps import Interruption, Steps
 
 
@@ -123,7 +124,7 @@ def cached[Done](
     fixed_options = cast(Options, options)
     if tags is not None and not callable(tags):
         fixed_options["tags"] = tags
-    override(cache.policy, fixed_options)  # reports a bad option before any call
+    fixed_terms = cache._terms(fixed_options)
 
     def decorate(function: Callable[..., object]) -> Any:
         is_async = inspect.iscoroutinefunction(function)
@@ -138,11 +139,10 @@ def cached[Done](
             plain = functools.partial(function, *args, **kwargs)
             arguments = keys.bind(args, kwargs)
             identify = functools.partial(keys.identify, arguments)
-            identity = identify()
-            call_options = fixed_options.copy()
+            terms = fixed_terms
             if tags_of:
-                call_options["tags"] = tags_of(arguments)
-            return cache._driver.run(_call(cache, plain, identify, identity, call_options))
+                terms = cache._terms({**fixed_options, "tags": tags_of(arguments)})
+            return cache._driver.run(_call(cache, plain, identify, terms))
 
         async def call_async(*args: object, **kwargs: object) -> object:
             return await cast("Awaitable[object]", call(*args, **kwargs))
@@ -162,11 +162,10 @@ def _call(
     cache: Cache | AsyncCache,
     plain: Callable[[], object],
     identify: Callable[[], tuple[str, str]],
-    identity: tuple[str, str],
-    options: Options,
+    terms: Terms,
 ) -> Steps[object]:
     """Return the result of a call of the plain function, from the cache if it is there."""
-    key, variant = identity
+    key, variant = identity = identify()
 
     def load() -> object:
         # Another task may have changed an argument while this one waited for Redis.
@@ -175,7 +174,7 @@ def _call(
         return plain()
 
     try:
-        return (yield from cache._get(key, load, None, options, variant))
+        return (yield from cache._get(cache._request(key, terms, variant), load))
     except Interruption as carrier:
         if not isinstance(carrier.args[0], _ChangedArguments):
             raise
@@ -193,6 +192,10 @@ class _Method:
     def __class__(self) -> type:  # ``mock.create_autospec`` binds ``self`` only for a function
         return types.FunctionType
 
+    @property
+    def __signature__(self) -> inspect.Signature:
+        return inspect.signature(self._function, annotation_format=Format.FORWARDREF)
+
     def __getattr__(self, name: str) -> object:
         return getattr(self.__dict__.get("_function"), name)
 
@@ -203,9 +206,6 @@ class _Method:
         if instance is None:
             return self._function
         bound = _Method(types.MethodType(self._function, instance))
-        bound.__dict__["__signature__"] = inspect.signature(
-            bound._function, annotation_format=Format.FORWARDREF
-        )
         for name in ("key", "invalidate"):
             bound.__dict__[name] = functools.partial(getattr(self._function, name), instance)
         return bound

@@ -25,7 +25,7 @@ from pyredis.caching.policy import (
     override,
     seconds,
 )
-from pyredis.caching.request import BULK, Demands, Outcome, Request, callers
+from pyredis.caching.request import BULK, Demands, Outcome, Request, Terms, callers
 from pyredis.caching.stats import Stats
 from pyredis.caching.steps import INTERRUPTIONS, Driver, Scheduler, Steps, log
 from pyredis.caching.tags import Tags
@@ -181,15 +181,17 @@ class Logic[D: Driver]:
             raise ValueError(f"Keys that begin with {_RESERVED} are the cache's own.")
         return self._prefix + key.encode()
 
-    def _requests(self, keys: Iterable[str], options: Options, variant: str = "") -> list[Request]:
+    def _terms(self, options: Options) -> Terms:
         policy = override(self.policy, options)
         # Only a call's own TTL limits the age, or no other call could store a value for longer.
         max_age = milliseconds(policy.ttl) if "ttl" in options and not callable(policy.ttl) else 0
+        return policy, max_age
+
+    def _request(self, key: str, terms: Terms, variant: str = "") -> Request:
+        policy, max_age = terms
         demands: Demands = (variant, max_age, *policy.tags)
         demands = demands if variant or max_age or policy.tags else ()
-        return [
-            Request(key, self._key(key), policy, variant, demands, Outcome(variant)) for key in keys
-        ]
+        return Request(key, self._key(key), policy, variant, demands, Outcome(variant))
 
     def _log_foreign(self, key: bytes) -> None:
         if key not in self._foreign_keys and len(self._foreign_keys) < _FOREIGN_LOGGED_MAX:

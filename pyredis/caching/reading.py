@@ -26,19 +26,15 @@ _Load = Callable[[list[str]], Steps[Mapping[str, Any]]]  # either of them, as st
 class Reading[D: Driver](Logic[D]):
     """The methods of a cache that return values."""
 
-    def _get(
-        self, key: str, loader: Loader | None, default: Any, options: Options, variant: str = ""
-    ) -> Steps[Any]:
-        if loader is None:
-            return (yield from self._get_many([key], None, options)).get(key, default)
-        if not callable(loader):
-            raise TypeError(f"A loader must be callable, not {type(loader).__name__}.")
-
+    def _get(self, request: Request, loader: Loader | None, default: Any = None) -> Steps[Any]:
         def load(_: list[str]) -> Steps[Mapping[str, Any]]:
-            return {key: (yield from self._call_loader(loader))}
+            assert loader is not None
+            return {request.name: (yield from self._call_loader(loader))}
 
-        requests = self._requests([key], options, variant)
-        return (yield from self._values(requests, load, is_bulk=False))[key]
+        if not (loader is None or callable(loader)):
+            raise TypeError(f"A loader must be callable, not {type(loader).__name__}.")
+        found = yield from self._values([request], None if loader is None else load, is_bulk=False)
+        return found.get(request.name, default)
 
     def _get_many(
         self, keys: Iterable[str], loader: BulkLoader | None, options: Options
@@ -52,7 +48,8 @@ class Reading[D: Driver](Logic[D]):
 
         if isinstance(keys, str) or not (loader is None or callable(loader)):
             raise TypeError("get_many needs a list of keys, and a function of such a list or None.")
-        requests = self._requests(dict.fromkeys(keys), options)
+        terms = self._terms(options)
+        requests = [self._request(key, terms) for key in dict.fromkeys(keys)]
         return self._values(requests, None if loader is None else load, is_bulk=True)
 
     def _values(
@@ -87,7 +84,7 @@ class Reading[D: Driver](Logic[D]):
                 each.data = self._tier.get(each.key, each.demands)
                 if each.data is not None:
                     self._count(each, "local_hits")
-        if is_bulk:  # Without tokens, one command can read many keys.
+        if is_bulk or load is None:  # Without tokens, one command can read many keys.
             yield from self._read(_open(requests))
         if load is None:  # a value must not expire while its write is queued
             yield from self._take_queued(_open(requests))
@@ -100,7 +97,9 @@ class Reading[D: Driver](Logic[D]):
             each.token = BULK + new_token() if is_bulk else new_token()
         while requests:
             yield from self._read(requests)
-            own = [each for each in _open(requests) if each.verdict is not Verdict.WAIT]
+            if not (requests := _open(requests)):
+                return
+            own = [each for each in requests if each.verdict is not Verdict.WAIT]
             try:
                 if own and not is_bulk and own[0].verdict is Verdict.PASS:
                     yield from self._load_locally(own[0], load)

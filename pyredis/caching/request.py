@@ -52,6 +52,9 @@ BULK = "*"
 """Begins the token of a bulk read. Its loader may need other keys before it gets to this one, and
 their loaders may need this one. So its lease is not renewed, and no loader waits for it."""
 
+Terms = tuple[Policy, int]
+"""The checked options of a call: its policy, and a value's greatest age in milliseconds or 0."""
+
 Demands = tuple[str | int, ...]
 """What an entry must fulfill for a reader, as the last arguments of a script: its variant, its
 greatest age in milliseconds or 0, and the tags that it must have. Empty if any entry will do."""

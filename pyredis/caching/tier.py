@@ -93,7 +93,7 @@ class LocalTier:
 
     def fill(self, slot: Slot | None, entry: Entry, demands: Demands) -> None:
         """Fill a reserved slot, and subscribe to invalidations from all primaries if needed."""
-        if slot is None or entry.verdict != Verdict.HIT.value:
+        if slot is None or entry.verdict != Verdict.HIT.value or entry.tags:
             return
         # After a redirection, the value came from another node than the client's slot map names.
         nodes = self._backend.primaries()

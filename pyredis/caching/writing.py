@@ -53,7 +53,7 @@ class Writing[D: Driver](Logic[D]):
         self, key: str, value: Any, write: Callable[[bytes], Steps[None]] | None, options: Options
     ) -> Steps[bool]:
         """Remove a key's value, pass the new data to ``write``, if given, and then cache it."""
-        (request,) = self._requests([key], options)
+        request = self._request(key, self._terms(options))
         request.token = new_token()
         data = self._encode(value)
         lifetimes = request.policy.lifetimes_ms(value)

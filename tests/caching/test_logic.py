@@ -277,7 +277,7 @@ def test_living_loader_renews_its_lease_until_it_seems_to_hang(server, manual, i
 def test_process_that_waited_in_vain_loads_at_once_without_the_lease(server, manual, first):
     (cache, _), (waiter, driver) = manual(condition=lambda value: False), manual()
     cache.get("loads the scripts", int)
-    owner = cache._get("k", first, None, {})
+    owner = cache._get(cache._request("k", cache._terms({})), first)
     step = next(owner)
     while step is not first:
         step = owner.send(step())
