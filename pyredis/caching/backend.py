@@ -113,6 +113,7 @@ class Backend:
         self.retry_after = retry_after
         self.timeout = timeout
         self._given = client
+        self._first_pool = getattr(client, "connection_pool", None)
         self._driver = driver
         self.is_cluster = hasattr(client, "get_node_from_key")
         self.is_async = hasattr(client, "aclose")
@@ -127,7 +128,9 @@ class Backend:
 
     @property
     def is_plain(self) -> bool:
-        return _is_plain(self._given)
+        """Whether the client leads all callers to the same keys, and always has."""
+        client = self._given
+        return _is_plain(client) and getattr(client, "connection_pool", None) is self._first_pool
 
     @property
     def _client(self) -> Any:

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from functools import partial
 from types import BuiltinFunctionType
 
-_NOISE = 0.001  # seconds; a smaller difference between the two clocks is no jump
+_NOISE = 0.00005  # seconds; a smaller difference between the two clocks is no jump
 # freezegun replaces ``time.monotonic``, but not ``clock_gettime`` or the content of a partial.
 _real = (
     partial(time.clock_gettime, time.CLOCK_MONOTONIC)

@@ -10,11 +10,12 @@ import threading
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from unittest import mock
 
 import pytest
 import redis
 
-from pyredis.caching import AsyncCache, Cache, UnavailableError
+from pyredis.caching import AsyncCache, Cache, UnavailableError, clock
 from pyredis.testing import FakeRedis, FakeServer, SlotMove
 from tests.caching.helpers import WAYS, broken, eventually, moved_time
 
@@ -213,6 +214,23 @@ def test_clear_empties_the_second_tier_although_it_finds_no_key(pyredis_server, 
         hits = cache.stats["local_hits"]
         cache.get("k")
         assert cache.stats["local_hits"] == hits
+
+
+def test_the_second_tier_ends_when_the_client_gets_another_pool(pyredis_server):
+    client, other = pyredis_server.client(db=1), pyredis_server.client(db=2)
+    with Cache(client, local_size=1, local_ttl=1000) as cache:
+        eventually(lambda: cache.get("k", lambda: 1) and cache.stats["local_hits"])
+        with mock.patch.object(client, "connection_pool", other.connection_pool):
+            assert cache.get("k", lambda: 2) == 2
+
+
+def test_the_clock_counts_steps_of_a_millisecond():
+    with moved_time("time-machine", None, 2040) as tick:
+        started = clock.now()
+        for _ in range(1000):
+            tick(0.001)
+            clock.now()
+        assert clock.now() - started > 0.9
 
 
 def test_a_client_that_fails_in_the_background_fails_no_read(pyredis_server, caplog):
