@@ -24,6 +24,7 @@ Debian's source packages. The first line of the output names the folder with the
   do not count. If a file aborts or hangs, its remaining tests count as failed.
 - A failed file runs a second time. That result counts, and the report mentions the first.
 - The clients are Redis' own, but ``pyredis check-aof`` takes the place of redis-check-aof.
+- The tests' reader of an AOF skips the annotations with pyredis' position; see ``util.tcl``.
 - Three files are modified for both servers; ``instances.tcl`` and ``runner.py`` say why.
   12-master-reboot uses SAVE for BGSAVE, unit/scripting goes on after an error of the script
   debugger, and unit/latency-monitor has a threshold of 2 ms for 20 ms.

@@ -16,3 +16,15 @@ proc find_available_port {start count} {
     }
     error "no free port among $count from $start"
 }
+
+# The tests' reader of an AOF knows no annotations, although Redis skips them when it loads one.
+# pyredis writes some by default, which record its position in the replication stream.
+
+rename read_from_aof compat_original_read_from_aof
+
+proc read_from_aof {file} {
+    set start [tell $file]
+    while {[regexp {^#(POS|AT):} [gets $file]]} {set start [tell $file]}
+    seek $file $start
+    compat_original_read_from_aof $file
+}

@@ -70,7 +70,6 @@ def test_debug_errors_match_redis(both: DifferentialClient) -> None:
         "SCRIPT abc",
         "SCRIPT " + "0" * 40,
         "KEYSIZES-HIST-ASSERT 0",
-        "ALLOCSIZE-SLOTS-ASSERT 0",
         "HTSTATS-KEY nokey",
         "PROTOCOL nope",
         "REPLYBUFFER",
@@ -327,6 +326,13 @@ def test_debug_replicate_propagates_without_executing() -> None:
     assert primary("DEBUG", "REPLICATE", "SET", "a", "1") == b"OK"
     primary("WAIT", 1, 0)
     assert (primary("GET", "a"), replica("GET", "a")) == (None, b"1")
+
+
+@pytest.mark.parametrize("name", ["ALLOCSIZE-SLOTS-ASSERT", "STREAM-STATS-ASSERT"])
+def test_the_switches_that_redis_tests_begin_with_are_accepted(
+    client: EngineClient, name: str
+) -> None:
+    assert client("DEBUG", name, 1) == b"OK"
 
 
 def test_debug_help_lists_the_subcommands(client: EngineClient) -> None:

@@ -265,8 +265,9 @@ def _keysizes_hist_assert(ctx: Context, flag: bytes) -> Reply:
 
 
 @_sub("ALLOCSIZE-SLOTS-ASSERT", 1, usage="<0|1>")
-def _allocsize_slots_assert(ctx: Context, flag: bytes) -> Reply:
-    """Accept the switch that makes Redis check its totals of memory by slot. None are kept here."""
+@_sub("STREAM-STATS-ASSERT", 1, usage="<0|1>")
+def _statistics_assert(ctx: Context, flag: bytes) -> Reply:
+    """Accept a switch that makes Redis check statistics which are not kept here."""
     return OK
 
 
