@@ -258,26 +258,29 @@ class DataLoader:
         if uses_aof or not (config.save or self._journal):
             return
         self.files.is_beyond_snapshot = self._has_journal_writes and self._label.name != ABSENT
-        self._keep_unloaded_journal()
+        self._keep_journal()
         if self.is_damaged:
             journal.repair()
         else:
             journal.resume(self._label.name, self._journal)
             journal.note_deletions(dataset.expired_keys if dataset is not None else ())
-        if config.appendonly:
-            journal.remove()  # The new AOF has its writes.
+        # A new AOF has its writes. A journal that does not go on would revive what is deleted next.
+        if config.appendonly or not config.journal:
+            journal.remove()
             journal.is_ours = bool(config.save)
 
-    def _keep_unloaded_journal(self) -> None:
-        """Keep a journal that is damaged or belongs to another snapshot, if it has other data."""
+    def _keep_journal(self) -> None:
+        """Keep a journal that is damaged, does not go on, or has another snapshot's writes."""
         snapshot, position = self._saver.place(), self._saver.position()
+        config = self.engine.config
+        is_dropped = self._has_journal_writes and not (config.journal or config.appendonly)
+        keeps_all = self.is_damaged or is_dropped
         names = journal_files.all_files(snapshot)
-        if not self.is_damaged:
-            names = [each for each in names if each not in self._journal]
+        names = [each for each in names if keeps_all or each not in self._journal]
         with contextlib.suppress(OSError):
             end = position_of(snapshot.disk, names)
             is_contained = position is not None and end is not None and position.contains(end)
-            if names and (self.is_damaged or not is_contained):
+            if names and (keeps_all or not is_contained):
                 self.kept.keep("The journal", str(end), dict.fromkeys(names, snapshot.disk))
 
     def _warn_of_aof(self) -> None:

@@ -280,3 +280,19 @@ def test_a_server_without_save_points_leaves_the_journal_of_a_running_one(monkey
     monkeypatch.setattr(Claims, "is_snapshot_foreign", lambda self: True)
     assert start(server, appendonly="yes", save="")("GET", "a") == b"saved"
     assert JOURNAL in server.disk.files()
+
+
+def test_with_journal_no_it_is_loaded_once_and_then_kept():
+    server = start(saved_and_changed(), journal="no")
+    assert (server("GET", "a"), info(server, "kept_copies")) == (b"later", "1")
+    assert start(server)("GET", "a") == b"saved"
+
+
+def test_a_save_that_keeps_failing_adds_no_parts():
+    server = saved_and_changed()
+    server.disk.faults["rename"] = errno.EIO
+    for _ in range(3):
+        assert server("SAVE") != b"OK"
+    assert sorted(server.disk.files()) == ["dump.rdb", JOURNAL]
+    server("SET", "b", 1)
+    assert start(server)("MGET", "a", "b") == [b"later", b"1"]

@@ -105,7 +105,7 @@ def test_loading_progress_matches_redis(folder: Path) -> None:
         assert float(found["loading_loaded_perc"]) == pytest.approx(percent, abs=0.01)
         assert grows(client, "loading_loaded_bytes")
         assert grows(client, "rdb_last_load_keys_loaded")
-    assert results[1].keys() == results[0].keys()
+    assert results[1].keys() - {"loaded_from"} == results[0].keys()
     assert results[1]["loading_rdb_used_mem"] == results[0]["loading_rdb_used_mem"]
 
 

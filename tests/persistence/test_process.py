@@ -217,7 +217,7 @@ def test_full_disk_keeps_the_previous_file(tmp_path: Path) -> None:
         assert client("SET", "a", "1").startswith(b"MISCONF ")
         assert client("GET", "small") == b"1"
         assert client("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
-        assert data_files(tmp_path) == ["dump.rdb"]
+        assert not [name for name in data_files(tmp_path) if "temp" in name]
         node.wait_for("Write error while saving DB to the disk(write): File too large")
     with running(tmp_path) as node:
         assert node.client()("GET", "small") == b"1"

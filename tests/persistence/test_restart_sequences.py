@@ -63,6 +63,8 @@ def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
         (566, f"{PAIR}cut a; remove a journal; start a"),
         (1850, f"{PAIR}kill b; flush; bgsave a; write; cut a; start a; start b"),
         (1376, f"{PAIR}stop a; start a; fill a; delete oldest; nosave a; start a"),
+        (4898, "start a; start b aof; write; cut a; fill b; nosave b; start a; start b aof"),
+        (5681, "fill a; start a; set a aof; nosave a"),
         (2, f"{SAVED}backup a; save a; wait; cut a; restore a snapshot; start a"),
     ],
 )

@@ -95,6 +95,7 @@ def test_a_backup_that_is_restored_on_the_primary_reaches_the_replica(
         primary, _ = group.servers
         fill(primary, "old snapshot")
         shutil.copy(primary.folder / "dump.rdb", tmp_path)
+        primary.call("SAVE")  # Putting back a cache's own snapshot would change nothing.
         primary.stop()
         shutil.copy(tmp_path / "dump.rdb", primary.folder)
         primary.start()

@@ -361,7 +361,7 @@ class AofManager:
         """
         log = self.engine.log
         if self.waiting:  # even if the initial rewrite is only scheduled
-            self._may_exit(force, "Writing initial AOF")
+            self._may_exit(force or (nosave and not self.rewriting), "Writing initial AOF")
         if self.rewriting:
             self.rewriter.kill()
         if self.on:

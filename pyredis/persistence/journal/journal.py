@@ -15,7 +15,8 @@ from pyredis.persistence.aof.feed import AofFeed
 from pyredis.persistence.aof.rewriter import growth_past_limit
 from pyredis.persistence.journal import files
 from pyredis.persistence.kept import remove_all
-from pyredis.persistence.labels import NAME, as_annotations, label_of
+from pyredis.persistence.labels import NAME, as_annotations, label_of, position_of
+from pyredis.persistence.position import UNWRITTEN
 from pyredis.persistence.store import StoreError, store
 from pyredis.protocol.resp import encode_command
 
@@ -303,7 +304,7 @@ class Journal:
         if snapshot is None or not (self._engine.config.save or self.is_ours):
             return
         if not ok:
-            self._on_save_failed(snapshot, name)
+            self._on_save_failed(snapshot, name, is_rewrite=is_rewrite)
             return
         self._awaits_save = False
         self.is_ours = True
@@ -324,11 +325,25 @@ class Journal:
             self._measure()
             self._set_whole(is_whole=True)
 
-    def _on_save_failed(self, snapshot: RdbFile, name: str) -> None:
+    def _on_save_failed(self, snapshot: RdbFile, name: str, *, is_rewrite: bool) -> None:
         parts = list(self._parts.values())
         if name in self._parts and not (self.is_whole and snapshot.disk.exists(parts[0])):
             self.pause("the save has failed")
             remove_all(snapshot.disk, parts)  # The state before them is not on the disk.
+        elif not is_rewrite and parts[1:] and self._parts.get(name) == parts[-1]:
+            with self._pausing_on_error():
+                self._drop_part_if_unused(snapshot, name)
+
+    def _drop_part_if_unused(self, snapshot: RdbFile, name: str) -> None:
+        """Undo ``begin_part``, since a failing save is repeated again and again. Raises OSError."""
+        part = self._parts[name]
+        is_saved = snapshot.disk.exists(snapshot.name) and label_of(*snapshot).name == name
+        has_writes = self.feed.buffer or position_of(snapshot.disk, [part]) != UNWRITTEN
+        if not (is_saved or has_writes):
+            del self._parts[name]
+            self._append_to(snapshot.disk.append(list(self._parts.values())[-1]))
+            self._delete_all_but({*self._parts.values(), files.base(snapshot)})
+            self._measure()
 
     def expendable(self) -> list[tuple[Disk, list[str]]]:
         """Return the files that give way on a full disk. An open one would free no space."""

@@ -7,7 +7,7 @@ the file does, so a slow disk cannot delay a failover.
 A last line such as ``complete 6f1c...`` says that the data files have every write, unless the
 machine has booted since; that is its boot ID. After an orderly stop it is ``complete stopped``.
 Removing that line needs no space, so it works when a full disk makes the files incomplete. If a
-stop cannot be recorded, the file is emptied, which means the same.
+primary's stop cannot be recorded, the file is emptied, which means the same.
 """
 
 from contextlib import closing, suppress
@@ -118,7 +118,7 @@ class RecordFile:
                 self._cut_last_line(disk)
             self._write(disk, record, waits=_is_urgent(before, record))
         except (OSError, StoreError) as error:
-            if record.complete == STOPPED:
+            if record.complete == STOPPED and not record.primary:
                 with suppress(OSError), closing(disk.create(self._name)) as output:
                     output.sync()
             if not self._has_warned:

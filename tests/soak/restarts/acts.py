@@ -100,13 +100,13 @@ class Acts:
         if not self._command(server, *words):
             return False
         self.pair.earlier[data] |= self.pair.earlier[old] | {old}
+        self.pair.deleted |= old - data  # A client has asked for that, even if it gets no reply.
         if not self.machines.is_up(server.name):
             server.outcomes = exactly(old, data)
             return True
         server.outcomes = exactly(data)
         if server.journal is Journal.NO:
             server.forget(old - data)
-        self.pair.deleted |= old - data
         self.pair.has_lost_writes |= server.past.gap is not None
         server.past = replace(server.past, gap=None)
         self.pair.owed = {}
