@@ -64,7 +64,9 @@ def test_writes_are_refused_and_nothing_is_lost(mount: Mount) -> None:
     logs: list[str] = []
     transcripts: list[list[Any]] = []
     for start in (real, running):
-        with start(mount.folder, *SAVING, within=mount.within) as server:
+        # A folder cannot be mounted read-only while a file in it is open for writing.
+        own = ("--journal", "no") if start is running else ()
+        with start(mount.folder, *SAVING, *own, within=mount.within) as server:
             transcripts.append(list(transcript(mount, server.client())))
             if start is running:
                 server.process.kill()

@@ -80,8 +80,8 @@ def test_the_aof_of_a_server_with_another_snapshot_is_no_obstacle(tmp_path):
         assert first.client()("GET", "a") == b"1"
 
 
-def test_without_the_guard_a_second_server_starts(tmp_path):
-    with guarded(tmp_path, *SNAPSHOTS), guarded(tmp_path, "--startup-guard", "no") as second:
+def test_without_protection_a_second_server_starts(tmp_path):
+    with guarded(tmp_path, *SNAPSHOTS), guarded(tmp_path, "--protect-files", "no") as second:
         assert second.client()("SAVE") == b"OK"
 
 

@@ -194,7 +194,8 @@ class Journal:
             self.pause("the snapshot has another path now")
         if is_blank:
             self.remove()
-        self._snapshot, self.is_ours, self._awaits_save = new, False, not is_back
+        self._snapshot, self.is_ours = new, False
+        self._awaits_save = not is_back
 
     def _follow_folder(self) -> None:
         """Notice that the folder has been renamed, or that a link leads elsewhere now."""
