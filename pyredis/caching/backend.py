@@ -76,6 +76,7 @@ class _Outage:
     message: str
     probed_at: float
     probe: Call | None = None
+    oldest: Call | None = None  # of the probes whose result has not been reported
     unanswered: int = 0  # probes in a row
 
 
@@ -460,9 +461,13 @@ class Backend:
             pause = min(unanswered, _TIMEOUTS_MAX) * self.timeout
             pause = max(pause, 0 if is_urgent else self.retry_after)
             if clock.now() - outage.probed_at >= pause and not _has_reached(probe):
-                if probe and probe.done() and not probe.cancelled():
-                    outage.message = self._report(probe.exception())
+                # A client that retries may take longer than a pause to name the cause.
+                if (oldest := outage.oldest) and oldest.done():
+                    outage.oldest = None
+                    if not oldest.cancelled() and oldest.exception():
+                        outage.message = self._report(oldest.exception())
                 outage.probe = probe = self._driver.start(send)
+                outage.oldest = outage.oldest or probe
                 outage.probed_at, outage.unanswered = clock.now(), unanswered
         if probe and clock.now() - outage.probed_at < self.timeout / _SLICES:
             yield from self._wait(probe, 0.5 / _SLICES, node)
