@@ -82,6 +82,9 @@ def collect(root: Path, report: Path, **environment: str) -> dict[str, list[str]
     return json.loads(report.read_text())
 
 
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+
+
 def written_functions(folder: str) -> set[str]:
     """Return the IDs of the test functions in the source files of a folder, without pytest."""
 
@@ -89,7 +92,7 @@ def written_functions(folder: str) -> set[str]:
         for node in scope.body:
             if isinstance(node, ast.ClassDef):
                 yield from in_scope(node, f"{prefix}::{node.name}")
-            elif getattr(node, "name", "").startswith("test_"):
+            elif isinstance(node, _FUNCTIONS) and node.name.startswith("test_"):
                 yield f"{prefix}::{node.name}"
 
     found: set[str] = set()

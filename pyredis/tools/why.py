@@ -98,9 +98,10 @@ def questions(first: Target, sentinel_password: str = "") -> Iterator[Question]:
 
     own = first.host, first.port
     with Client(first, _TIMEOUT_S) as client, reading_replies(first.name):
-        for phrase in recoveries(client.info("persistence")):
-            print(f"{first.name} {phrase}.")
         server = client.info("server")
+        if "pyredis_version" in server:
+            for phrase in recoveries(client.info("persistence")):
+                print(f"{first.name} {phrase}.")
         mode = server.get("redis_mode") or server.get("server_mode")  # Valkey's
         if mode == "cluster":
             view = read_view(_text(client.call("CLUSTER", "NODES")))

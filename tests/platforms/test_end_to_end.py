@@ -107,6 +107,7 @@ def test_node_keeps_its_data_in_rdb_and_aof(tmp_path: Path) -> None:
         assert sorted(name for name in os.listdir(folder) if name[0] != ".") == [
             "appendonlydir",
             "dump.rdb",
+            "dump.rdb.journal",  # A server without save points leaves it alone.
             "log",
         ]
         assert len(os.listdir(folder / "appendonlydir")) == 3

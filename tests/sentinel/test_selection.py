@@ -235,8 +235,8 @@ at 4s kill a
 at 4300ms start a
 at 4301ms a: SET other v -> plain
 at 4301ms a: EVAL "return redis.call('SET', 'other', 'v')" 0 -> script
-expect at 5s reply plain contains LOADING
-expect at 5s reply script contains LOADING
+expect at 6s reply plain contains LOADING
+expect at 6s reply script contains LOADING
 expect at 8s events +promoted-slave == 1
 at 9s a: CONFIG SET masterauth ""
 eventually from 10s within 12s a: GET k == v   # It is demoted an INFO period after the switch.
@@ -443,7 +443,7 @@ def test_after_a_long_full_stop_the_first_node_waits_and_the_newest_files_win(
     play(
         f"""
 config {{a,b,c}}: appendonly yes
-config {{a,b,c}}: aof-position-enabled yes
+config {{a,b,c}}: startup-guard yes   # The files then note their position.
 config sentinels: sentinel failover-timeout m 1000   # The first attempt finds no replica.
 at 2s a: SET k old
 at 3s kill {old}

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from pyredis import local, testing
-from pyredis.persistence.aof.position import Position
+from pyredis.persistence.position import Position
 from pyredis.protocol.client.blocking import ClientError, Target
 from pyredis.tools.console import ToolError
 from pyredis.tools.service.files import node_lines, sentinel_lines
@@ -58,7 +58,7 @@ def test_the_newest_answer_of_a_majority_decides() -> None:
 
 
 def at(offset: int) -> Position:
-    return Position(offset, "a" * 8, "0" * 8)
+    return Position("a" * 8, offset)
 
 
 def test_a_returning_primary_yields_to_a_replica_with_more() -> None:

@@ -15,6 +15,7 @@ from typing import NamedTuple
 import pytest
 
 from pyredis import local
+from pyredis.config.config import Config
 from pyredis.protocol.client.blocking import Target, is_listening
 from pyredis.tools import cli
 from pyredis.tools.up import clients, control, layout, programs, wrapper
@@ -139,10 +140,10 @@ def test_only_the_commands_own_server_on_6379_replaces_the_group_as_the_default(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, port: int, is_taken: bool, is_meant: bool
 ) -> None:
     monkeypatch.setattr(programs, "is_listening", lambda _: is_taken)
-    monkeypatch.setattr(
-        programs, "run_server", lambda _, on_config, stands_in: on_config(Target(port=port))
-    )
-    programs._serve(tmp_path, [])
+    config = Config()
+    config.port = port
+    monkeypatch.setattr(programs, "run_server", lambda _, on_config, stands_in: on_config(config))
+    programs._serve(tmp_path, [], programs.NEWEST)
     assert (tmp_path / control.DEFAULT_PORT_FILE).exists() == is_meant
 
 
