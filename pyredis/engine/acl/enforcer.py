@@ -267,6 +267,8 @@ class AclEnforcer:
 
     def install(self, users: Iterable[User]) -> None:
         """Add or replace users, and disconnect subscribers that lose access to their channels."""
+        # A client may have cached a key that it could read when the key was written.
+        self._engine.tracking.end_batch()
         names = set()
         for user in users:
             names.add(user.name)

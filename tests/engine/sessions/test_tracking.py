@@ -666,3 +666,19 @@ def test_client_is_not_notified_of_keys_it_may_not_read(client: EngineClient) ->
     assert listener.replies() == [[b"invalidate", [b"other"]]]
     client("FLUSHALL")
     assert listener.replies() == [[b"invalidate", None]]
+
+
+@pytest.mark.parametrize("is_own_write", [False, True])
+def test_a_write_is_broadcast_although_its_key_is_then_denied(
+    client: EngineClient, is_own_write: bool
+) -> None:
+    client("ACL", "SETUSER", "reader", "on", "nopass", "~p:*", "+@all")
+    reader = client.another()
+    reader("HELLO", 3, "AUTH", "reader", "any")
+    reader("CLIENT", "TRACKING", "on", "BCAST")
+    writer = reader if is_own_write else client
+    for line in ("MULTI", "SET p:x 1", "ACL SETUSER reader resetkeys ~q:*"):
+        writer(*line.split())
+    writer.send("EXEC")
+    received = [list(each) for each in reader.replies()]
+    assert received == [[b"OK", b"OK"]] * is_own_write + [[b"invalidate", [b"p:x"]]]
