@@ -65,6 +65,7 @@ def test_every_new_command_gets_past_its_checks() -> None:
     missing -= {"CLUSTER MIGRATION", "CLUSTER SYNCSLOTS", "TRIMSLOTS"}  # They need a second node.
     missing -= {f"FT.{name}" for name in UNSUPPORTED_SEARCH.split()}
     missing.remove("FT.CURSOR")  # Its IDs are random, and it runs the steps of FT.AGGREGATE.
+    missing.remove("HIMPORT SET")  # It needs an earlier HIMPORT PREPARE on its connection.
     # Commands that delete keys or replace them come last, so that the others find their data.
     for entry in sorted(entries, key=lambda each: each.spec.name in DESTRUCTIVE):
         name = entry.spec.name

@@ -353,7 +353,9 @@ def test_real_process_restarts_and_crashes_on_request() -> None:
             with pytest.raises(ConnectionError):
                 client("DEBUG", words)
             node.wait_for("Ready to accept connections")
-            assert node.client()("KEYS", "*") == [b"RESTART"]  # a crash saves nothing
+            assert node.client()("GET", words) == b"v"
+            # A restart saves, and a crash leaves the journal.
+            assert ("from the journal" in node.log) == (words == "CRASH-AND-RECOVER")
         client = node.client()
         with pytest.raises(ConnectionError):
             client("DEBUG", "SEGFAULT")

@@ -367,7 +367,7 @@ class _Writer:
             for child in argument.children:
                 self.write(child)
         elif argument.type != "pure-token":
-            if argument.name in ("numkeys", "numfields", "numids", "numranges"):
+            if argument.name in ("numkeys", "numfields", "nummembers", "numids", "numranges"):
                 self.count_at = len(self.argv)
             self._add(self._value(argument))
 
