@@ -74,7 +74,7 @@ def test_switching_it_off_removes_it(setting):
 def test_switching_it_on_makes_it_whole_without_touching_the_snapshot():
     server = saved_and_changed(save="")
     server("CONFIG", "SET", "save", "3600 1")
-    assert info(server, "journal_status") == "paused"
+    assert info(server, "journal_status") == "rewriting"
     server.tick()
     finish_child(server)
     server("SET", "b", 1)

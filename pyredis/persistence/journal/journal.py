@@ -66,7 +66,9 @@ class Journal:
         """The journal's state in INFO."""
         if self.is_whole:
             return "on"
-        return "paused" if self._is_wanted else "off"
+        if not self._is_wanted:
+            return "off"
+        return "paused" if self._awaits_save else "rewriting"
 
     @property
     def _is_wanted(self) -> bool:
