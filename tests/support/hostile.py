@@ -425,6 +425,8 @@ class _Writer:
             return b"$..*", b"$..a", b"$..n", b"$.a[*].a", b"$.a[?(@.n>5)]", b"$.s", b"$"
         if kind == "integer":
             return b"1", b"2", b"10", b"1000", b"3000", b"100000"
+        if kind == "unix-time":
+            return b"1", b"4000000000", b"4000000000000"
         if kind == "double":
             return b"1", b"0.1", b"13", b"1500", b"5e-324"
         if command.startswith(b"X") and name in ("id", "stream-id", "threshold"):
