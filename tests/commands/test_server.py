@@ -87,8 +87,8 @@ def test_slowlog_records_commands() -> None:
     assert client("SLOWLOG", "LEN") == 2  # including SLOWLOG RESET itself
     latest = client("SLOWLOG", "GET", 2)
     assert latest[0][3] == [b"SLOWLOG", b"LEN"]
-    number, time_s, duration_us, argv, peer, name = latest[1]
-    assert (time_s, duration_us) == (1_700_000_000, 0)
+    number, time_s, duration_us, argv, peer, name, argc, cpu_us = latest[1]
+    assert (time_s, duration_us, argc, cpu_us) == (1_700_000_000, 0, 3, 0)
     assert argv == [b"SET", b"a", b"1"]
     assert (peer, name) == (b"127.0.0.1:50000", b"me")
     assert latest[0][0] == number + 1
