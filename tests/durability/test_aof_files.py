@@ -110,7 +110,7 @@ def test_a_rewrite_whose_sync_fails_keeps_the_old_files(shared: RecordedServer, 
 
 
 def test_an_aof_that_is_switched_on_appears_whole_or_not_at_all(server: RecordedServer) -> None:
-    server.start()
+    server.start("--journal", "no")  # Until there is an AOF, a start would load the journal.
     server("SET", "a", 1)
     with server.holding(SYNC_OF_BASE):
         server("CONFIG", "SET", "appendonly", "yes")

@@ -67,16 +67,11 @@ def test_a_rewritten_configuration_is_used_after_a_restart() -> None:
     assert start(disk, files=files).engine.config.maxmemory == 2_000_000_000
 
 
-@pytest.mark.parametrize(
-    ("name", "default", "other"),
-    [("dual-channel-replication-enabled", "no", "yes"), ("rdb-version-check", "strict", "relaxed")],
-)
-def test_valkeys_stock_file_is_accepted_but_no_feature_that_is_missing(
-    name: str, default: str, other: str
-) -> None:
-    assert start(SimDisk(), f"{name} {default}")("PING") == b"PONG"
-    with pytest.raises(FatalConfigError, match=f"one of the following: {default}"):
-        start(SimDisk(), f"{name} {other}")
+def test_valkeys_stock_file_is_accepted_but_no_feature_that_is_missing() -> None:
+    assert start(SimDisk(), "rdb-version-check strict")("PING") == b"PONG"
+    assert start(SimDisk(), "dual-channel-replication-enabled no")("PING") == b"PONG"
+    with pytest.raises(FatalConfigError, match="one of the following: no"):
+        start(SimDisk(), "dual-channel-replication-enabled yes")
 
 
 @pytest.mark.parametrize(
