@@ -71,8 +71,9 @@ def test_loaded_keys_stay_when_the_owner_denies_its_claim(appendonly: str) -> No
     assert node("GET", KEY_A) == b"1"
 
 
-def test_imported_keys_in_the_aof_survive_a_power_cut() -> None:
-    node = Node("primary_a", ha_extensions="all", appendonly="yes", appendfsync="always")
+@pytest.mark.parametrize("files", [{"appendonly": "yes"}, {"save": "3600 1"}])
+def test_imported_keys_survive_a_power_cut(files: dict[str, str]) -> None:
+    node = Node("primary_a", ha_extensions="all", appendfsync="always", **files)
     node("CLUSTER", "SAVECONFIG")
     node("CLUSTER", "SETSLOT", 100, "IMPORTING", node.primary_b.id)
     node("ASKING")

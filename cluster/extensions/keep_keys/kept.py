@@ -127,7 +127,7 @@ class KeptKeys(Extension):
         """Make new IMPORTING marks durable, and end the doubt about slots that have come back."""
         cluster = self.cluster
         importing = slots.of(cluster.importing)
-        if importing & ~self._importing and cluster.settings.appendonly:
+        if importing & ~self._importing and (cluster.settings.appendonly or cluster.settings.save):
             cluster.save(is_urgent=True)  # After a power cut, only the mark keeps their keys.
         self._importing = importing
         if self.unconfirmed:
