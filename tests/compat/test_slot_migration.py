@@ -290,6 +290,8 @@ def contents(node: Member, keys: list[str]) -> dict[str, list[object]]:
 
 def details(node: Member, key: str) -> list[object]:
     kind, encoding = node.call("TYPE", key), node.call("OBJECT", "ENCODING", key)
+    if encoding == b"btree":  # what Redis 8.12 says, and so pyredis
+        encoding = b"skiplist"
     found = [kind, encoding, node.call("DEBUG", "DIGEST-VALUE", key), node.call("PEXPIRETIME", key)]
     if kind == "hash":
         fields = sorted(node.call("HKEYS", key))
