@@ -35,9 +35,8 @@ def boot_id() -> str:
     """Return the ID of this boot of the machine. Where there is none, a new one each time."""
     with contextlib.suppress(OSError), open("/proc/sys/kernel/random/boot_id") as file:
         return file.read().strip()
-    if sys.platform == "darwin":
+    if sys.platform == "darwin" and (read := getattr(ctypes.CDLL(None), "sysctlbyname", None)):
         text, size = ctypes.create_string_buffer(64), ctypes.c_size_t(64)
-        read = ctypes.CDLL(None).sysctlbyname
         if read(b"kern.bootsessionuuid", text, ctypes.byref(size), None, ctypes.c_size_t(0)) == 0:
             return text.value.decode()
     return os.urandom(16).hex()
