@@ -43,6 +43,16 @@ def test_a_snapshot_revives_no_key_of_a_slot_that_has_moved(has_heard_claim: boo
     assert state_after_restart(node) == ([], [])
 
 
+@pytest.mark.parametrize("files", [{"appendonly": "yes"}, {"save": "3600 1"}])
+def test_keys_that_had_not_left_survive_a_claim_during_the_restart(files: dict[str, str]) -> None:
+    node = Node("primary_a", ha_extensions="all", **files)
+    node("SET", KEY_A, 1)
+    node("CLUSTER", "SETSLOT", 0, "MIGRATING", node.primary_b.id)
+    node.primary_b.slots |= SLOT_0  # as after ``redis-cli --cluster fix``
+    node.primary_b.config_epoch = node.primary_b.current_epoch = NEXT_EPOCH
+    assert state_after_restart(node) == ([KEY_A], [0])
+
+
 @FILES
 def test_a_claim_that_comes_early_after_the_start_deletes_no_key(appendonly: str) -> None:
     node = with_saved_key(appendonly)

@@ -73,8 +73,10 @@ class KeptKeys(Extension):
             cluster.log("warning", f"The keys of slots {text} go when their owner claims them")
         self.unconfirmed = foreign
         self._unconfirmed_epoch = cluster.myself.config_epoch
-        # A target that has claimed its slot while we were down has finished the move.
-        self._doubtful = 0 if cluster.settings.appendonly else slots.of(cluster.migrating)
+        # A snapshot alone still has the keys that have left since. An AOF or a journal does not.
+        settings = cluster.settings
+        has_log = settings.appendonly or (settings.journal and settings.save)
+        self._doubtful = 0 if has_log else slots.of(cluster.migrating)
         return 0
 
     def on_promotion(self, old: KnownNode) -> None:
