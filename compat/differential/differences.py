@@ -108,8 +108,9 @@ def _is_key_refused(reply: Any) -> bool:
 def _unchecked_key(argv: list[bytes], expected: Any, got: Any) -> bool:
     if _stores(argv) > 1:
         return _is_key_refused(expected) != _is_key_refused(got)
-    if name(argv) in (b"XREAD", b"XREADGROUP") and _is_key_refused(got):  # in a malformed request
-        return is_error(expected) and expected[1].startswith(b"ERR ")
+    if name(argv) in (b"XREAD", b"XREADGROUP") and _is_key_refused(got):
+        is_malformed = is_error(expected) and expected[1].startswith(b"ERR ")
+        return is_malformed and reference_release().has("8.12")
     if _stores(argv) and _is_key_refused(expected):  # in a malformed request
         return is_error(got) and got[1].startswith(b"ERR ") and not _is_key_refused(got)
     if name(argv) == b"ACL DRYRUN":
