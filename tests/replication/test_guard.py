@@ -593,5 +593,5 @@ def test_an_operator_ends_a_copy(command: str) -> None:
 
 def test_nobody_can_send_a_snapshot_unasked() -> None:
     primary = Group().add("primary")
-    primary("REPLCONF", "capa", "gives-back")
+    primary("REPLCONF", "capa", "position=1:aaaaaaaa")
     assert b"not asked" in primary("REPLCONF", "snapshot", "REDIS0011")
