@@ -152,9 +152,7 @@ class Authenticator:
         self._channels: dict[int, _Channel] = {}
         # The links without a secret. Each has its opening event until its first data arrives.
         self._plain: dict[int, _Opening | None] = {}
-        self._demanding: set[str] = (
-            set()
-        )  # the addresses that want a proof, while we have no secret
+        self._demanding: set[str] = set()  # addresses that want a proof although we have no secret
         self._actions: list[Action] = []  # of the handshakes
 
     def incoming(self, event: Event) -> list[Event]:

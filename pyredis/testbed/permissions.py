@@ -31,7 +31,7 @@ _DIRECTIVES: Final = """
     lfu-* lazyfree-* active-expire-effort maxclients timeout tcp-keepalive client-* hz dynamic-hz
     databases hash-* list-* set-max-* zset-* stream-* slowlog-* latency-* busy-reply-threshold
     loglevel notify-keyspace-events acl-pubsub-default protected-mode raft-election-timeout
-    raft-log-max-size search-max-prefix-expansions journal protect-files
+    raft-log-max-size search-max-prefix-expansions
 """.split()
 """Patterns for the allowed directives. Those whose value is a port or free text are excluded."""
 _CREDENTIALS: Final = ("requirepass", "masterauth", "masteruser", "user")

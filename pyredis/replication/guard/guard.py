@@ -160,9 +160,7 @@ class StartupGuard:
                 engine.kill(session)
         if has_writes:
             engine.log("warning", "The writes since the start are undone. Clients must reconnect.")
-        self._replication.saver.covered -= (
-            1  # The snapshot lacks this data, so save points must count.
-        )
+        self._replication.saver.covered -= 1  # Save points must count the copy as a change.
         self._dirty, self._loaded = engine.ks.dirty, self.take_back.position
         self.recorder.lacks_data = False
 
