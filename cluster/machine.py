@@ -166,6 +166,9 @@ class Machine:
         A driver calls this once for a batch of steps, before their packets and replies leave.
         """
         cluster, now_ms = self.cluster, self.cluster.now_ms
+        is_unsynced = cluster.save_at_ms <= now_ms or cluster.sync_at_ms != NEVER
+        if is_unsynced and any(extension.needs_sync() for extension in cluster.extensions):
+            cluster.save_at_ms, cluster.must_sync = now_ms, True
         if cluster.save_at_ms > now_ms and cluster.sync_at_ms > now_ms:
             return None
         votes = self._take_votes()

@@ -55,6 +55,10 @@ class Extension:
     def on_take_over(self, imported: int) -> None:
         """Act when this node claims the slots of an atomic migration."""
 
+    def needs_sync(self) -> bool:
+        """Return whether changes to ``nodes.conf`` must be durable before any reply is sent."""
+        return False
+
     def withholds_epoch(self) -> bool:
         """Return whether our messages should claim our slots with config epoch 0 for now."""
         return False

@@ -32,7 +32,6 @@ class KeptKeys(Extension):
         self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE
         self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
         self._claim_epoch = 0  # of the claim that is being applied
-        self._importing = 0  # the slots that were IMPORTING when we last looked
         self._doubtful = 0  # MIGRATING slots whose keys, from a snapshot, may all have left since
 
     def on_decision(self, decision: events.ClusterDecision) -> None:
@@ -120,18 +119,20 @@ class KeptKeys(Extension):
 
     def may_follow(self, primary: KnownNode) -> bool:
         """Return False while we may have the only copy of keys in slots that we do not own."""
-        cluster = self.cluster
-        if primary.is_successor_of(cluster.myself.shard):  # it has been copying them
+        if primary.is_successor_of(self.cluster.myself.shard):  # it has been copying them
             return True
-        return not self.unconfirmed and not any(map(cluster.server.count_keys, cluster.importing))
+        return not self.unconfirmed and not self._has_imported_keys()
+
+    def needs_sync(self) -> bool:
+        """After a power cut, only its IMPORTING mark keeps the keys of a slot."""
+        settings = self.cluster.settings
+        return bool(settings.appendonly or settings.save) and self._has_imported_keys()
+
+    def _has_imported_keys(self) -> bool:
+        return any(map(self.cluster.server.count_keys, self.cluster.importing))
 
     def advance(self) -> int:
-        """Make new IMPORTING marks durable, and end the doubt about slots that have come back."""
-        cluster = self.cluster
-        importing = slots.of(cluster.importing)
-        if importing & ~self._importing and (cluster.settings.appendonly or cluster.settings.save):
-            cluster.save(is_urgent=True)  # After a power cut, only the mark keeps their keys.
-        self._importing = importing
+        """End the doubt about slots that have come back."""
         if self.unconfirmed:
-            self.unconfirmed &= ~cluster.myself.shard.slots
+            self.unconfirmed &= ~self.cluster.myself.shard.slots
         return NEVER
