@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from pyredis.cluster.model import messages, packets
+from pyredis.cluster.model.view import SAVE_DELAY_MS, SYNC_DELAY_MS
 from pyredis.local.ports import free_cluster_port
 from tests.durability.helpers import (
     ALWAYS,
@@ -188,6 +189,9 @@ def test_a_vote_and_the_victory_are_durable_before_they_are_sent(
 ) -> None:
     """Only the request does not wait for the disk."""
     voter, candidate = shard
+    for delay_ms in (SAVE_DELAY_MS, SYNC_DELAY_MS):  # A delayed write could meet the request.
+        candidate.advance(delay_ms)
+        candidate("PING")
     candidate.ask("CLUSTER", "FAILOVER", "FORCE")
 
     def claims() -> list[Moment]:
