@@ -181,6 +181,16 @@ def test_unsynced_truncation_may_be_undone() -> None:
     assert after(disk, "a") == {b""}
 
 
+def test_unsynced_truncation_spares_the_bytes_before_the_cut() -> None:
+    disk = SimDisk()
+    write(disk, "a", b"old")
+    disk.sync_directory()
+    output = disk.append("a")
+    output.truncate(2)
+    output.write(b"x")
+    assert after(disk, "a") == {b"old", b"ol", b"ol\0", b"olx"}
+
+
 def test_background_sync_covers_the_data_written_before_it() -> None:
     disk = SimDisk()
     output = disk.create("a")

@@ -5,7 +5,8 @@ The guarantees to a program:
 * A file's data is durable up to its last sync. Of the bytes written since then, a power cut keeps
   the first n, for any n. Zeros may follow, up to the length that the file had, because a file
   system can record the length before the data.
-* A file that was truncated and not synced since then has either its old or its new content.
+* A file that was truncated and not synced since then has either its old or its new content. The
+  durable bytes before the cut stay in any case.
 * Directory changes (create, rename, remove) are recorded in order in a journal. Syncing a directory
   makes its changes durable, and all earlier ones. Of the rest, a power cut keeps the first n. If a
   file's removal is lost, its data is still there.
@@ -35,12 +36,22 @@ class PowerCut(BaseException):
 class _File:
     """A file's content: ``data`` as programs see it, and ``durable`` as of the last sync."""
 
-    __slots__ = ("data", "durable", "is_truncated")
+    __slots__ = ("data", "durable", "intact")
 
     def __init__(self, data: bytes = b"") -> None:
         self.data = bytearray(data)
         self.durable = data
-        self.is_truncated = False  # since the last sync: ``durable`` is no prefix of ``data``
+        self.intact = len(data)  # the bytes of ``durable`` that no truncation has reached
+
+    @property
+    def is_truncated(self) -> bool:
+        """Whether durable bytes have been cut off since the last sync."""
+        return self.intact < len(self.durable)
+
+    def truncate(self, size: int) -> None:
+        """Cut the file to ``size`` bytes."""
+        del self.data[size:]
+        self.intact = min(self.intact, size)
 
     def sync(self) -> None:
         """Make the current content durable."""
@@ -51,7 +62,7 @@ class _File:
         if not self.is_truncated and len(data) < len(self.durable):
             return  # a sync that began later has ended before
         self.durable = data
-        self.is_truncated = not self.data.startswith(data)
+        self.intact = len(data) if self.data.startswith(data) else min(self.intact, len(data))
 
     def after_power_cut(self, rng: Rng) -> bytes:
         """Return a random content that a power cut could leave."""
@@ -60,7 +71,7 @@ class _File:
         if self.is_truncated:
             if rng.random() < 0.5:
                 return durable
-            durable = b""
+            durable = durable[: self.intact]
         if len(data) <= len(durable):
             return durable
         kept = rng.randint(len(durable), len(data))
@@ -136,8 +147,7 @@ class SimOutput:
         file = self._file
         if self._disk.room_bytes is not None:
             self._disk.room_bytes += len(file.data) - size
-        del file.data[size:]
-        file.is_truncated = file.is_truncated or size < len(file.durable)
+        file.truncate(size)
 
     def close(self) -> None:
         """Close the file without syncing it. Raises OSError or PowerCut."""
@@ -236,6 +246,7 @@ class SimDisk:
         file = self._find(name)
         file.data[:] = data
         file.durable = data[: len(file.durable)]
+        file.intact = min(file.intact, len(file.durable))
 
     def restore(self, files: dict[str, bytes]) -> None:
         """Replace all files, durably, with an earlier result of ``files``."""
@@ -296,8 +307,7 @@ class SimDisk:
         if file is None:
             file = self._new(name)
         else:
-            file.data.clear()
-            file.is_truncated = bool(file.durable)
+            file.truncate(0)
         return SimOutput(self, file)
 
     def append(self, name: str) -> SimOutput:
