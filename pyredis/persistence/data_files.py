@@ -40,12 +40,14 @@ class DataFiles:
         saver.on_removed = lambda: self._set_snapshots(ABSENT)
         saver.space.sources += [saver.kept.expendable, journal.expendable]
         self._aof.on_state_change.append(self._on_aof_change)
+        self._aof.on_error_change.append(self._changed)
         saver.engine.on_data_replaced.append(journal.close)
 
     @property
     def are_complete(self) -> bool:
         """Whether a start with the same settings would find every write after a crash."""
-        return self.journal.is_whole or (self.journal.began_with_aof and self._aof.on)
+        is_aof_whole = self._aof.on and not self._aof.errors.write_error
+        return self.journal.is_whole or (self.journal.began_with_aof and is_aof_whole)
 
     def note_position(self) -> None:
         """Let the AOF and the journal note their exact position, because the data is copied."""

@@ -129,12 +129,10 @@ class DataLoader:
         if has_journal:
             try:
                 self._journal = journal_files.chain(snapshot, self._label.name)
-                end = position_of(snapshot.disk, list(self._journal))
+                self._has_journal_writes = journal_files.has_writes(snapshot, list(self._journal))
             except OSError as error:
                 self._report_damage(str(error))
-                self._journal, end = {}, UNWRITTEN
-            is_rewritten = journal_files.base(snapshot) in self._journal
-            self._has_journal_writes = is_rewritten or end != UNWRITTEN
+                self._journal = {}
         marks = [each.get(AOF_END) for each in (self._label.head.fields, *self._journal.values())]
         if any(marks) and (aof_end := self._aof.files.end()) in marks:
             self._aof.stopped_at = aof_end
@@ -281,7 +279,8 @@ class DataLoader:
             end = position_of(snapshot.disk, names)
             is_contained = position is not None and end is not None and position.contains(end)
             if names and (keeps_all or not is_contained):
-                self.kept.keep("The journal", str(end), dict.fromkeys(names, snapshot.disk))
+                identity = f"journal {self._label.name} {end}"
+                self.kept.keep("The journal", identity, dict.fromkeys(names, snapshot.disk))
 
     def _warn_of_aof(self) -> None:
         """Log that an AOF with other data is not loaded. A crash after CONFIG SET leaves one."""

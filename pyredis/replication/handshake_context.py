@@ -62,10 +62,7 @@ class ServerHandshakeContext:
 
         With "eof" we accept a diskless snapshot, and with "psync2" a new replication ID.
         """
-        replication = self._replication
-        if replication.address is None:  # We take our data back; a diskless snapshot would wait.
-            return ["psync2"]
-        return ["eof", "psync2", *replication.guard.recorder.capabilities()]
+        return ["eof", "psync2", *self._replication.guard.recorder.capabilities()]
 
     def psync_request(self) -> tuple[str, int]:
         """Return the arguments of PSYNC: the replication ID and the offset of the next byte needed.

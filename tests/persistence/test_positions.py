@@ -46,7 +46,7 @@ def test_the_longest_annotation_fits_into_a_line_of_redis():
     [
         (b"", 5),
         (b"#TS:1\r\n", 5),
-        (b"*1\r\n$4\r\nPING\r\n", 6),
+        (b"*2\r\n$4\r\nINCR\r\n$1\r\nn\r\n", 6),
         (b"#POS:7:aaaaaaaa:00000000\r\n", 7),  # of an earlier release
         (b"#POS:7:aaaaaaaa\r\n*1\r\n$4\r\nPING\r\n#AT:20\r\n", 20),
         (b"#POS:7:aaaaaaaa\r\n#POS:9:aaaa", 7),

@@ -43,6 +43,7 @@ def test_a_generated_sequence_breaks_no_rule_at_any_crash_point(seed: int) -> No
         f"{PAIR}crash a; write; start a",
         f"{PAIR}away; nosave a; start a; write; crash b; back; stop a; start b",
         "start a no-journal; start b; write; kill a; crash a; start a; start a",
+        f"{PAIR}crash a; nosave a; start a",
     ],
 )
 def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
@@ -65,6 +66,18 @@ def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
         (1376, f"{PAIR}stop a; start a; fill a; delete oldest; nosave a; start a"),
         (4898, "start a; start b aof; write; cut a; fill b; nosave b; start a; start b aof"),
         (5681, "fill a; start a; set a aof; nosave a"),
+        (3580, "start a; start b; bgsave a; fill a; write; cut a; start a"),
+        (5232, "start b; start a; away; write; cut a; start a; write; kill a; start a"),
+        (9762, "start a aof; start b; write; cut b; cut a; start b; start a aof"),
+        (11084, "start a no-guard; start b; fill a; failover; cut b; start b"),
+        (11839, f"{PAIR}kill a; cut a; start a; cut a; remove a journal; start a"),
+        (
+            13205,
+            "start a; start b; nosave b; write; stop a; start a; write; failover; cut a; start a; "
+            "start b",
+        ),
+        (14108, "start b; start a aof; write; cut a; start a aof; kill a; start a"),
+        (14471, "start a aof; start b; fill a; write; kill a; start a aof"),
         (2, f"{SAVED}backup a; save a; wait; cut a; restore a snapshot; start a"),
     ],
 )

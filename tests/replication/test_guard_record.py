@@ -6,6 +6,7 @@ import random
 
 import pytest
 
+from pyredis.replication.guard.record import _parse
 from tests.replication.guarded import (
     LIKE_REDIS,
     RECORD,
@@ -63,6 +64,10 @@ def test_the_record_of_a_promotion_survives_a_power_cut(tail: bytes) -> None:
     del promoted.settings["replicaof"]
     crash(promoted)
     recover(group, digest)
+
+
+def test_zeros_in_place_of_the_next_version_do_not_hide_the_last_one() -> None:
+    assert _parse(b'{"replicas": "a:1"}\n{"replicas": "b:1"}' + bytes(9)).replicas == "b:1"
 
 
 def test_the_record_does_not_grow_for_ever() -> None:

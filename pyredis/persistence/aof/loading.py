@@ -206,7 +206,7 @@ class _FileReplay:
         self._data = b""
         self._offset = 0  # file offset of the first byte of _data
         self._good = 0  # file offset after the last complete command or transaction
-        self._noted = 0  # file offset up to which ``loading.position`` counts the commands
+        self._noted_dirty = engine.ks.dirty  # the count of changes at ``loading.position``
         self._cold = 0  # commands to run one by one before the hot path is tried again
         self._backoff = 0  # doubles each time that the hot path runs nothing
         self._cold_count = 0  # commands run one by one since the last pause
@@ -235,7 +235,7 @@ class _FileReplay:
                     yield self._take_pause_s()
         finally:
             self._engine.discard(self._session)
-            if self._good > self._noted:
+            if self._engine.ks.dirty != self._noted_dirty:  # A SELECT alone is no write.
                 known = None if loading.position == UNWRITTEN else loading.position
                 loading.position = position.with_further_writes(known)
 
@@ -294,7 +294,8 @@ class _FileReplay:
         if old_style:
             engine.log("notice", "Reading the remaining AOF tail...")
         self._data = rdb.rest
-        self._offset = self._good = self._noted = rdb.loaded_bytes - len(self._data)
+        self._offset = self._good = rdb.loaded_bytes - len(self._data)
+        self._noted_dirty = engine.ks.dirty
         unknown = None if loading.loader.has_data() else UNWRITTEN
         loading.position = position_in(as_fields(dataset.aux)) or unknown
 
@@ -322,10 +323,8 @@ class _FileReplay:
                     if argv:
                         self._execute(argv, at)
                     elif noted := position.noted(loading.position, data, at):
-                        loading.position, self._noted = noted, self._offset + end
+                        loading.position, self._noted_dirty = noted, self._engine.ks.dirty
                         self._cold = _COLD_MAX  # the next one would soon stop the hot path again
-                    elif self._noted == self._offset + at:  # no command precedes this annotation
-                        self._noted = self._offset + end
                     at = end
                     if self._cold:
                         self._cold -= 1

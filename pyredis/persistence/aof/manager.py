@@ -54,10 +54,11 @@ class AofManager:
         self.saver = saver
         self.state: State = OFF
         self.files = AofFiles(engine)
-        self.errors = DiskErrors(engine, self.update_gate)
+        self.errors = DiskErrors(engine, self._on_error_change)
         self.feed = AofFeed(engine, saver.child, self.errors)
         self._checked_offset: int | None = None  # ``synced_offset`` at the last check of WAITAOF
         self.on_state_change: list[Callable[[], None]] = []  # hooks called after each state change
+        self.on_error_change: list[Callable[[], None]] = []  # when a disk error begins or ends
         self.rewriter = AofRewriter(self)
         self._folder: Disk | None = None  # directory in use, to detect a change of ``dir``
         self.base_bytes = 0  # AOF size after the last rewrite or load (aof_base_size)
@@ -391,6 +392,11 @@ class AofManager:
     def write_error(self) -> str:
         """The error that prevents writing the AOF, or "" if there is none."""
         return self.errors.message if not self.off else ""
+
+    def _on_error_change(self) -> None:
+        self.update_gate()
+        for job in self.on_error_change:
+            job()
 
     def update_gate(self) -> None:
         """Reject write commands with MISCONF exactly while the AOF cannot be written."""

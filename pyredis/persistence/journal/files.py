@@ -14,10 +14,11 @@ A journal that has grown large is rewritten in the same way, except that the sta
 
 import contextlib
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.labels import NAME, read_head
+from pyredis.persistence.labels import NAME, chunks_of, position_of, read_head
+from pyredis.persistence.position import UNWRITTEN
 
 if TYPE_CHECKING:
     from pyredis.persistence.saver import RdbFile
@@ -74,3 +75,13 @@ def chain(snapshot: RdbFile, name: str) -> dict[str, Mapping[str, str]]:
             found[file] = fields
             name, link = fields[AFTER], PREVIOUS
     return found
+
+
+def has_writes(snapshot: RdbFile, names: Sequence[str]) -> bool:
+    """Return whether the files of a chain have more than their fields. Raises OSError.
+
+    A line that a power cut has torn counts, since it would swallow a command appended to it.
+    """
+    if base(snapshot) in names or position_of(snapshot.disk, names) != UNWRITTEN:
+        return True
+    return not all(b"".join(chunks_of(snapshot.disk, each)).endswith(b"\n") for each in names)

@@ -47,7 +47,9 @@ def _parse(text: bytes) -> Record:
     """Return the last whole version. Raises ValueError, TypeError or RecursionError."""
     if not text:
         return Record(complete=STOPPED)
-    # A power cut or a full disk can tear a line, which then has no end.
+    # A power cut can leave zeros in place of the last bytes. It can also tear a line, as can a full
+    # disk, and the line then has no end.
+    text = text.rstrip(b"\0")
     lines = [line for line in text.splitlines() if line.endswith(b"}")] or [text]
     fields = dict(load("json").loads(lines[-1]))
     complete = text.rpartition(b"}" + _COMPLETE)[2] if b"}" + _COMPLETE in text else b""

@@ -26,6 +26,7 @@ class Recorder:
         self._source = ""  # the address from which this replica's data has come
         self.before: Record | None = None  # what the last process has recorded
         self.lacks_data = False  # the loss that ``before`` tells of is not settled yet
+        self._unserved: set[str] = set()  # the replicas of ``before`` that may have more data
         self.awaited = ""  # the replicas for which a further start has to wait, too
 
     def start(self) -> None:
@@ -33,6 +34,7 @@ class Recorder:
         config = self._engine.config
         self._file.load()
         self.before, self._is_running = self._file.record, True
+        self._unserved = set((self.before or Record()).replicas.split())
         # Nothing updates the file of a cache's last full sync. It would revive deleted keys.
         if self.before is not None and (config.save or config.appendonly):
             self._source = self.before.primary
@@ -73,6 +75,11 @@ class Recorder:
         """Record where this replica's data has come from."""
         self._source = self._primary_name()
         self.update()
+
+    def on_served(self, replica: str) -> None:
+        """Note that a replica follows this primary. After the last one, nothing can come back."""
+        self._unserved.discard(replica)
+        self.lacks_data = self.lacks_data and bool(self._unserved)
 
     def on_exit(self, *, is_complete: bool) -> None:
         """Record an orderly stop, after which the files have what the operator has asked for."""

@@ -129,8 +129,10 @@ class Acts:
             server.past = replace(server.past, is_lost=False)
         for each in (server, self.pair.replica) if self.pair.is_linked else (server,):
             each.must_keep = EMPTY
-            if each.saves:
+            if each.saves and self.machines.is_up(server.name):
                 self._expect_save(each, EMPTY)
+            elif each.saves:
+                each.snapshots.add(EMPTY)
 
     def _expect_save(self, server: Server, data: Data) -> None:
         if server.is_full or not self.machines.is_up(server.name):
@@ -276,8 +278,8 @@ class Acts:
             return
         own = server.past
         if part == "folder":
-            has_data = any(name.startswith((SNAPSHOT, AOF)) for name in files)
-            server.past = replace(past, is_lost=past.is_lost or not has_data)
+            is_known = any(name.startswith((SNAPSHOT, AOF, "replication-")) for name in files)
+            server.past = replace(past, is_lost=past.is_lost or not is_known)
         elif part == "overlay":
             server.past = Past(
                 own.without_promise().unsaved + past.unsaved,
@@ -293,8 +295,8 @@ class Acts:
             server.past = Past(is_lost=True)
         elif part in ("journal", "dumps"):
             server.past = replace(server.past, unsaved=())
-        if server.past.log == ("journal" if part == "dumps" else part):
-            server.past = replace(server.past, crashed_on=frozenset(), gap=None)
+        if server.past.log == ("journal" if part == "dumps" else part) and not server.past.gap:
+            server.past = replace(server.past, crashed_on=frozenset(), lacks_log=True)
         self._put(server, {n: d for n, d in server.files.items() if not _PARTS[part](n)}, part)
 
     def _put(self, server: Server, files: Files, part: str) -> None:

@@ -10,7 +10,7 @@ from tests.soak.restarts.acts import Acts, Machines
 from tests.soak.restarts.files import AOF, EMPTY, SNAPSHOT, Data, Files
 from tests.soak.restarts.model import Gap, Outcomes, Pair, Server, exactly, merged
 from tests.soak.restarts.rules import Excuse, Rule, ViolationError
-from tests.soak.restarts.steps import Step
+from tests.soak.restarts.steps import AS_REDIS, Step
 
 _SETTLE_S = 30
 _FAILING_SYNC_S = 3  # With a full disk, a replica may never synchronize.
@@ -79,6 +79,8 @@ class Judge:
                 for flag in (_BUSY[:-1] if server.was_full else _BUSY)
                 if info.get(flag) != "0"
             ]
+            if any(info.get("journal_status") == "rewriting" for info in infos):
+                busy.append("a journal is being rewritten")
             waited_s = machines.now_s - start_s
             if not busy and (len(infos) < 2 or _is_linked(*infos)):
                 return len(infos) == 2
@@ -257,7 +259,8 @@ class Judge:
             server.past = replace(server.past, is_lost=True)
         if server is pair.primary:
             is_guarded = all("no-guard" not in each.settings for each in pair.servers.values())
-            pair.owed = server.outcomes if pair.is_in_step and is_guarded else {}
+            is_owed = pair.is_in_step and is_guarded and step.verb != "nosave"  # or a crash in it
+            pair.owed = server.outcomes if is_owed else {}
             pair.is_in_step = False
         server.boots += cut_s is not None
         server.is_up = server.is_away = False
@@ -282,7 +285,11 @@ class Judge:
         copies = [name for name, data in others.items() if b"key" in data or data[:5] == b"REDIS"]
         if not server.is_up and not self.pair.replica.served:
             copies = [name for name in files if name != SNAPSHOT and not name.startswith(AOF)]
-        if copies:
+        primary = self.pair.primary
+        if copies and server is not primary and primary.settings >= AS_REDIS | {"aof"}:
+            self.excuses[Excuse.REDIS_PRIMARY] += 1
+            self.pair.is_routine = False
+        elif copies:
             raise ViolationError(Rule.COPIES, f"{server.name} has {copies}")
 
 

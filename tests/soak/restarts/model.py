@@ -64,6 +64,7 @@ class Past:
     crashed_on: frozenset[tuple[str, int]] = frozenset()  # the machine, and the number of its boot
     gap: Gap | None = None
     log: str = ""  # "journal" or "aof", if that had every write at the crash
+    lacks_log: bool = False  # an operator has removed that log, and no start has finished since
     is_lost: bool = False
     has_act: bool = False  # an operator has decided on its data, and no replica has followed yet
     is_reset: bool = False  # the snapshot was restored or removed, perhaps without a difference
@@ -204,7 +205,7 @@ class Server:
         if not self.served:
             past = self.past.without_promise() if self.persists else self.past
             unsaved = () if self.began_journal and not self.was_full else past.unsaved
-            self.past = replace(past, unsaved=unsaved, is_reset=False)
+            self.past = replace(past, unsaved=unsaved, is_reset=False, lacks_log=False)
         self.served += [(now_s, each) for each in self.passed]
         if not self.served or data != self.data:
             self.served.append((now_s, data))
@@ -225,7 +226,7 @@ class Server:
         if self.is_up:
             self.was_full = True
             self.has_whole_aof = False
-            self.may_refuse |= self.has_aof
+            self.may_refuse |= bool(self.settings & {"aof", "disk-sync"})
             self.pause_journal()
 
     def pause_journal(self) -> None:
@@ -255,12 +256,13 @@ class Server:
                 outcomes = merged(dict.fromkeys(earlier, Excuse.PAUSED), outcomes)
             unsaved += (Unsaved(frozenset(bases), outcomes, self.journal is Journal.YES),)
         log = "journal" if self.journal is Journal.YES else "aof" if self.has_whole_aof else ""
+        gap = Gap.REBOOT if past.lacks_log else past.gap  # A new log hides that the old one went.
         return replace(
             past,
             unsaved=unsaved,
             bases=frozenset(bases),
             crashed_on=frozenset({(self.name, self.boots)}),
-            gap=past.gap if log else Gap.BARE,
+            gap=gap if log else Gap.BARE,
             log=log if self.served else past.log,
         )
 

@@ -36,3 +36,4 @@ class Excuse(enum.StrEnum):
     MISSED_DELETION = "a replica that missed a deletion brings the key back"
     PAUSED = "the journal pauses after a disk error or a diskless load"
     NO_AOF = "with no AOF or a switched-off one, appendonly yes loads the snapshot"
+    REDIS_PRIMARY = "Redis' AOF notes no position, so a replica keeps a copy"
