@@ -36,6 +36,7 @@ class Keyspace:
         "dbs",
         "dbs_in_use",
         "dirty",
+        "dirty_by_server",
         "expire_locally",
         "expired",
         "expired_fields",
@@ -119,6 +120,7 @@ class Keyspace:
         # Counters
         self.hits = self.misses = self.expired = self.expired_fields = 0
         self.dirty = 0  # all changes so far; a command that raises it is a write to propagate
+        self.dirty_by_server = 0  # those of them that nobody has asked for, such as a cleanup
 
         # Who needs to know about changes. The engine keeps these attributes up to date.
         self.has_feeds = False  # the AOF or the replicas need the commands

@@ -52,7 +52,7 @@ class StartupGuard:
         self.take_back = TakeBack(replication, loader, self._step)
         self._unanswered: dict[str, AttachedReplica] = {}  # by name
         self._loaded = UNWRITTEN  # the position of the files, or of the last copy
-        self._dirty = 0  # the count of changes at that time
+        self._seen_writes = 0  # ``_writes`` at that time
         self._has_warned = False  # that persistence is off
 
     # The start
@@ -86,7 +86,7 @@ class StartupGuard:
             engine.log("warning", f"After this restart, startup-guard {EXPLANATIONS[self.state]}.")
 
     def _new_machine(self) -> machine.Guard:
-        self._dirty = self._engine.ks.dirty
+        self._seen_writes = self._writes
         self._machine = machine.Guard(self._engine.config.repl_timeout * 1000)
         return self._machine
 
@@ -110,6 +110,11 @@ class StartupGuard:
         """Whether clients cannot use the data, as during a load."""
         return self._machine.state not in SERVING
 
+    @property
+    def _writes(self) -> int:
+        """The count of changes that a copy must not undo. A cleanup is simply repeated after it."""
+        return self._engine.ks.dirty - self._engine.ks.dirty_by_server
+
     def _cron(self) -> None:
         if self._machine.state is not State.CLOSED:
             self._step(Tick())
@@ -119,8 +124,8 @@ class StartupGuard:
         """Pass an event to the state machine, and carry out its actions."""
         if isinstance(event, machine.CopyEnded) and event.ok:
             self._on_taken_back()
-        elif self._engine.ks.dirty != self._dirty:  # Scripts and imports pass no gate.
-            self._dirty = self._engine.ks.dirty
+        elif self._writes != self._seen_writes:  # Scripts and imports pass no gate.
+            self._seen_writes = self._writes
             self._step(machine.Wrote())
         before = self._machine.state
         actions = self._machine.step(self._engine.monotonic_ms, event)
@@ -133,6 +138,8 @@ class StartupGuard:
                 self.take_back.begin(replica, action.offer.position, undoes_writes=has_writes)
             elif isinstance(action, machine.Refuse):
                 replica.answer_later(self._engine, b"-%b" % self._refusal("NOMASTERLINK").text)
+            else:
+                self.recorder.on_served(action.replica)
 
     def _on_state_change(self) -> None:
         engine, recorder = self._engine, self.recorder
@@ -161,7 +168,7 @@ class StartupGuard:
         if has_writes:
             engine.log("warning", "The writes since the start are undone. Clients must reconnect.")
         self._replication.saver.covered -= 1  # Save points must count the copy as a change.
-        self._dirty, self._loaded = engine.ks.dirty, self.take_back.position
+        self._seen_writes, self._loaded = self._writes, self.take_back.position
         self.recorder.lacks_data = False
 
     # Clients
