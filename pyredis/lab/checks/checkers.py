@@ -132,15 +132,12 @@ class Checkers(CommonCheckers):
         """Check a WAIT reply, which claims that ``count`` replicas have the client's last write.
 
         A replica that has lost the write in a power cut or a CLUSTER RESET still counts, as long as
-        the primary cannot know that. So does one that exited during the WAIT, whose reply a slow
-        disk may have delayed. If the primary has deleted the write since, only the offsets can
-        tell.
+        the primary cannot know that. If the primary has deleted the write since, only the offsets
+        can tell which of the others have had it.
         """
         if count > 0:  # a count of 0 cannot be too high
             self.checks_made["wait"] += 1
         lost = self._lost_replicas(self._nodes[node])
-        written_us = client.ledger.acknowledged[number].time_us
-        lost |= {name for name, each in self._nodes.items() if each.ended_us > written_us}
         ever_on = self._copies.ever_on(client.name, number)
         holding = [
             name
@@ -152,7 +149,8 @@ class Checkers(CommonCheckers):
             )
         ]
         if node in ever_on and not self._holds(self._nodes[node], client, number):
-            holding = self._replicas_beyond(client.ledger.acknowledged[number])
+            beyond = self._replicas_beyond(client.ledger.acknowledged[number])
+            holding = sorted({*beyond, *lost.intersection(ever_on)})
         if count > len(holding):
             self.fail(
                 "wait",

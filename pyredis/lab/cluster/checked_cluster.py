@@ -64,7 +64,7 @@ def is_fresh(node: SimClusterNode, after_ms: int = 0) -> bool:
     factor = config.cluster_replica_validity_factor
     ping_period_s = config.repl_ping_replica_period
     oldest_ms = (1 + factor) * config.cluster_node_timeout + 1000 * ping_period_s
-    age_ms = node.cluster.server.silence_ms()
+    age_ms = node.data_age.milliseconds()
     return not factor or (age_ms is not None and age_ms + after_ms <= oldest_ms)
 
 

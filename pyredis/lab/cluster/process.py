@@ -13,6 +13,7 @@ from pyredis.cluster.migration.task import State
 from pyredis.cluster.server.kind import ClusterKind
 from pyredis.cluster.server.service import ClusterNode
 from pyredis.config.kinds import decode, encode
+from pyredis.lab.cluster.data_age import DataAge
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
 from pyredis.protocol.hash_slots import slot_of
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, SLOTS
@@ -33,6 +34,7 @@ class SimClusterNode(SimDataNode):
     """A simulated host that runs a cluster node."""
 
     server: ClusterProgram
+    data_age: DataAge  # in the running process or the last one
     on_change: Callable[[SimClusterNode], None] | None = None  # after a decision or view change
     on_decision: Callable[[SimClusterNode, Decision], None] | None = None  # within its batch
     on_command: Callable[[SimClusterNode, list[bytes]], None] | None = None  # of the operator
@@ -49,6 +51,7 @@ class SimClusterNode(SimDataNode):
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
         self.starts_us += (self.world.now_us,)
+        self.data_age = DataAge(self)
         return ClusterProgram(self)
 
     def record_decision(self, decision: Decision) -> None:
@@ -109,6 +112,9 @@ class ClusterProgram(DataProgram):
         if node.after_batch is not None:
             self.end_batch = self._end_observed_batch
         self._bus = next(links for user, links in self._links if user is service)
+        self._upstream = next(
+            links for user, links in self._links if user is self.parts.replication
+        )
         self._bus_port = self.config.cluster_port or self.config.port + BUS_PORT_OFFSET
 
     def _end_observed_batch(self) -> None:
@@ -141,6 +147,8 @@ class ClusterProgram(DataProgram):
             self._received_on_bus(endpoint, data)
         else:
             super().received(endpoint, data)
+            if self._upstream.holds(endpoint):
+                self._host_node.data_age.observe(has_received=True)
             # The checks must see a write before a packet later in this batch takes its slot away.
             if (on_batch := self._host_node.on_batch) is not None:
                 on_batch(self._host_node)
@@ -169,6 +177,7 @@ class ClusterProgram(DataProgram):
         """
         super().report()
         node = self._host_node
+        node.data_age.observe()
         task = self.parts.service.migrations.task
         has_ended_stream = task is not None and task.state is State.STREAM_EOF
         if has_ended_stream and not self._had_ended_stream:

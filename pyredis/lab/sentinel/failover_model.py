@@ -101,8 +101,8 @@ class SentinelFailoverModel(FailoverModel):
         super().__init__(run)
         self._used: set[_Selection] = set()  # those that have explained a promotion
         self._data: dict[str, list[tuple[int, _Data]]] = {}  # by server: since when, and which
-        # By server: since when, and whether it has lost an established link to its primary.
-        self._link_losses: dict[str, list[tuple[int, bool]]] = {}
+        # By server and process: since when its link to a primary has been up, or down.
+        self._links: dict[tuple[str, int], list[tuple[int, bool]]] = {}
 
     def on_batch(self, node: SimDataNode) -> None:
         """Also record a change of the server's ``_Data``, or of its link to a primary."""
@@ -111,10 +111,9 @@ class SentinelFailoverModel(FailoverModel):
         changes = self._data.setdefault(node.name, [])
         if not changes or changes[-1][1] != data:
             changes.append((self.run.world.now_us, data))
-        is_lost = node.parts.replication.replica.down_since_ms is not None
-        losses = self._link_losses.setdefault(node.name, [])
-        if not losses or losses[-1][1] != is_lost:
-            losses.append((self.run.world.now_us, is_lost))
+        links = self._links.setdefault((node.name, node.incarnation), [(0, False)])
+        if (is_up := node.parts.replication.link_up) != links[-1][1]:
+            links.append((self.run.world.now_us, is_up))
 
     def _data_at(self, node: SimDataNode, time_us: int) -> _Data:
         """Describe the data that a server had at an earlier time."""
@@ -270,9 +269,10 @@ class SentinelFailoverModel(FailoverModel):
     def _is_outdated(self, node: SimDataNode, selection: _Selection) -> bool:
         """Return whether a replica had been without its link for too long when it was judged."""
         limit_us = selection.sdown_us - _LINK_DOWN_FACTOR * selection.down_after_us
-        for since_us, is_lost in reversed(self._link_losses.get(node.name, [])):
+        # A replica that has never had a link cannot report for how long it has been down.
+        for since_us, is_up in reversed(self._links.get((node.name, node.incarnation), [])[1:]):
             if since_us <= selection.time_us:
-                return is_lost and since_us < limit_us
+                return not is_up and since_us < limit_us
         return False
 
     def _suspected_us(self, selection: _Selection) -> int:

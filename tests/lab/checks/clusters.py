@@ -35,7 +35,6 @@ class ClusterView:
         self.extensions: list[Any] = []
         self.data_age_ms = 0
         self.now_ms = 0
-        self.server = Stub(silence_ms=lambda: self.data_age_ms)
         self.settings = Stub(cluster_manual_failover_timeout=2500)
 
     def voters(self) -> list[KnownNode]:
@@ -56,6 +55,7 @@ class ClusterRun(StubRun):
             node.cluster = ClusterView(node.name)
             node.myself = node.cluster.myself
             node.sees = Stub(**{each.host: each for each in node.cluster.nodes.values()})
+            node.data_age = Stub(milliseconds=lambda view=node.cluster: view.data_age_ms)
             node.vote = (0, None)
             node.is_watched = False
             node.knows_others = True

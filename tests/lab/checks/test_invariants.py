@@ -81,10 +81,6 @@ def reply_to_wait(
 
 
 class TestWait:
-    @pytest.fixture(autouse=True)
-    def acknowledged(self, run: StubRun) -> None:
-        run.w.acknowledge(3, "a", NOW - 10)
-
     def test_zero_is_never_too_high(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=0) == SKIPPED
 
@@ -120,10 +116,6 @@ class TestWait:
 
     def test_a_restarted_replica_with_a_new_connection(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=2, c_had=(3,)) == overcounted(2, "b")
-
-    def test_a_replica_that_restarted_during_the_wait(self, run: StubRun) -> None:
-        run.c.ended_us = NOW - 9
-        assert reply_to_wait(run, count=2, c_had=(3,)) == PASSED
 
     def test_a_restarted_replica_with_a_dead_connection(self, run: StubRun) -> None:
         assert reply_to_wait(run, count=2, c_had=(3,), is_open=False) == PASSED
@@ -165,6 +157,19 @@ class TestWait:
         run.c.position = REPLID_B, 7
         run.checkers.on_wait(run.w, "a", 3, 1)
         assert run.result("wait") == expected
+
+    @pytest.mark.parametrize("is_open", [False, True])
+    def test_a_deleted_write_that_a_replica_has_lost(self, run: StubRun, is_open: bool) -> None:
+        for node in run.a, run.c:
+            node.replication.history.offset = 7
+            node.hold(3)
+            node.on_batch(node)
+            node.hold()
+        run.w.ledger.acknowledged[3] = ReplyPosition("a", NOW, REPLID_A, 7)
+        run.b.position = run.c.position = REPLID_B, 0
+        attach(run, run.a, "c", is_open=is_open)
+        run.checkers.on_wait(run.w, "a", 3, 1)
+        assert run.result("wait") == (overcounted(1, "none") if is_open else PASSED)
 
 
 class TestWhoseOffsetDeterminesItsData:
