@@ -16,7 +16,8 @@ OTHER_ID = "b" * 40
 def start(sentinel: RecordedServer, primary_port: int, *more: str) -> None:
     lines = [f"monitor group {HOST} {primary_port} 1", *more]
     sentinel.install({CONFIG: "".join(f"sentinel {line}\n" for line in lines).encode()})
-    sentinel.start(CONFIG, "--sentinel")
+    # A peer's uptime follows another clock, so a wait for data could outlast the first election.
+    sentinel.start(CONFIG, "--sentinel", "--ha-data-wait", "0")
 
 
 def saved(moment: Moment) -> set[str]:
