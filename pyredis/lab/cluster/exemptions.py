@@ -3,7 +3,8 @@
 As in Redis, these are exempt:
 
 - slots that an operator's command has unassigned
-- the slots of an erased primary without an electable replica, or without ``addresses``
+- the slots of an erased primary without an electable replica, or without ``addresses``, even if an
+  operator has assigned them to a node with a smaller epoch
 - an ASK to a node that has lost its IMPORTING mark by a command, a crash or a failover
 - without ``open-slots``, a node's idea of who owns a slot that it is importing
 - a slot that its source has won back with a late claim, and has then released. With ``keep-keys``,

@@ -275,6 +275,8 @@ class _Survey:
             known = node.cluster.nodes.get(myself.id)
             believed = 0 if known is None else known.slots & ~self.unclaimed
             differing = (believed ^ myself.slots) & ~ignored_slots(node)
+            for voter in lost_voters(node, self._members):  # It can never concede a slot.
+                differing &= ~(voter.slots & self._exempt)
             if differing:
                 return f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
         return ""

@@ -7,6 +7,7 @@ import pytest
 from pyredis.base.quorum import majority
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions.keep_keys.stale import StaleClaims
+from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
@@ -256,3 +257,22 @@ def test_replicas_that_have_restarted_cannot_be_ranked() -> None:
     """
     found = [causes(run(text.replace("BEHIND", name))) for name in ("a2", "a3")]
     assert {Cause.PASSED_OVER} in found
+
+
+@pytest.mark.slow
+def test_only_an_erased_primary_may_keep_a_slot_that_was_assigned_without_an_epoch(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = """
+        cluster {a1} {b1} {c1}
+        config *: cluster-node-timeout 500
+        at 2s a1: CLUSTER BUMPEPOCH
+        at 3s kill a1
+        at 3s erase a1
+        at 3100ms start a1
+        at 4s b1: CLUSTER SETSLOT 0 NODE {b1.id}
+        end 18s
+    """
+    assert run(text).succeeded
+    monkeypatch.setattr(exemptions.Exemptions, "slots", lambda *_: ALL - 1)
+    assert "disagree about slots 0" in violation(run(text), "one-owner")
