@@ -31,7 +31,7 @@ load w to slot 0 from 2500ms until 6s mix none
 def run(text: str, *plants: tuple[float, Plant]) -> Outcome:
     scenario = parse_demanding(text)
     kind = KINDS[scenario.kind]
-    simulation = Simulation(scenario, 1, kind=kind)
+    simulation = Simulation(scenario, scenario.seed, kind=kind)
     for time_s, plant in plants:
         simulation.world.at(round(time_s * US_PER_S), plant, simulation)
     return simulation.run()

@@ -406,7 +406,8 @@ class Copies:
                 replica.period.writes.overwrites.setdefault(write, overwrite)
             primary = self.of[replica.period.node]
             unmoved = [each for each in gone if not self._has_left(replica.period.shard, each)]
-            if failure := guarded.wrong_erasure(self._model, primary, replica, unmoved):
+            failure = guarded.wrong_erasure(self._model, primary, replica, unmoved)
+            if failure and not guarded.has_shared_new_writes(self, primary, replica):
                 self._on_violation(failure)
         record.flushed = {}
 

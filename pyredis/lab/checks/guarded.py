@@ -2,7 +2,8 @@
 
 A primary that has lost writes in a restart takes them back from a replica. So no full sync from it
 may erase those writes on a replica that it could have heard in time. In return, it may discard
-writes that it has accepted since the restart, if no other server has them.
+writes that it has accepted since the restart, if no other server has them. Otherwise these
+writes stand, and the older ones are erased.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -45,6 +46,17 @@ def wrong_erasure(
                 "startup-guard"
             )
     return ""
+
+
+def has_shared_new_writes(copies: Copies, primary: DataCopy, late: DataCopy) -> bool:
+    """Return whether a primary has accepted writes, and another replica than ``late`` follows."""
+    period = primary.period
+    if period is None or period.parent is None:
+        return False
+    earlier = period.parent.writes.ever_held
+    is_written = any(held & ~earlier.get(name, 0) for name, held in period.writes.ever_held.items())
+    others = (each for each in copies.of.values() if each is not primary and each is not late)
+    return is_written and any(each.period is period for each in others)
 
 
 def _could_be_heard(

@@ -159,6 +159,8 @@ class ReplacedCheck:
     def _is_discoverable(self, replacement: _Replacement, old: SimClusterNode) -> bool:
         """Return whether the winner reaches the old primary, or any voter knows the result."""
         winner = replacement.winner
+        if winner.cluster.myself.id.encode() in old.forgotten:
+            return False  # As in Redis, it ignores all news of that node.
         if not self._run.is_blocked(winner, old):
             return True
         voters = (self._run.node_of(each) for each in old.cluster.voters())

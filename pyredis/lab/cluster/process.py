@@ -45,13 +45,14 @@ class SimClusterNode(SimDataNode):
     is_watched = False  # ``on_change`` is called after every batch
     vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
     set_slots = 0  # the slots that an operator has ever named to it in CLUSTER SETSLOT
+    forgotten: tuple[bytes, ...] = ()  # the IDs that its last process got in CLUSTER FORGET
     starts_us: tuple[int, ...] = ()  # when each of its processes began
     stream_ends_us: tuple[int, ...] = ()  # when it sent STREAM-EOF, as the source of a move
 
     def make_server(self) -> ClusterProgram:
         """Create the server for a new start of the process."""
         self.starts_us += (self.world.now_us,)
-        self.data_age = DataAge(self)
+        self.data_age, self.forgotten = DataAge(self), ()
         return ClusterProgram(self)
 
     def record_decision(self, decision: Decision) -> None:
@@ -168,6 +169,8 @@ class ClusterProgram(DataProgram):
         match [word.upper() for word in argv[:3]]:
             case [b"CLUSTER", b"SETSLOT", slot] if slot.isdigit():
                 self._host_node.set_slots |= 1 << (int(slot) % SLOTS)
+            case [b"CLUSTER", b"FORGET", _]:
+                self._host_node.forgotten += (argv[2],)
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:

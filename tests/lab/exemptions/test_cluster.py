@@ -7,11 +7,13 @@ import pytest
 from pyredis.base.quorum import majority
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions.keep_keys.stale import StaleClaims
+from pyredis.cluster.extensions.keep_keys.unheard import UnheardClaims
 from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.cluster import exemptions, false_alarm_check
+from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.replication.role import Replication
 from tests.lab.losses import CLUSTER, causes, deletes, run, transaction, violation
@@ -276,3 +278,39 @@ def test_only_an_erased_primary_may_keep_a_slot_that_was_assigned_without_an_epo
     assert run(text).succeeded
     monkeypatch.setattr(exemptions.Exemptions, "slots", lambda *_: ALL - 1)
     assert "disagree about slots 0" in violation(run(text), "one-owner")
+
+
+@pytest.mark.slow
+def test_a_restarted_primary_may_share_its_epoch_only_while_it_hears_no_majority(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = """
+        cluster {a1} {b1,b2} {c1}
+        config *: cluster-node-timeout 500
+        set ha-extensions keep-keys
+        at 2s kill {a1,b1,c1}
+        at 2100ms start {a1,b1,c1}
+        at 3s b2: CLUSTER RESET SOFT
+        at 3100ms b2: CLUSTER MEET 10.0.0.2 6379
+        end 20s
+    """
+    assert run(f"{text}at 2050ms erase {{a1,c1}}").succeeded
+    monkeypatch.setattr(UnheardClaims, "_has_heard_enough", lambda *_: False)
+    assert "keep the same config epoch" in violation(run(text), "agreement")
+
+
+@pytest.mark.slow
+def test_a_replaced_primary_may_go_on_only_if_it_was_told_to_forget_its_successor(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = """
+        cluster {a1,a2} {b1} {c1}
+        config *: cluster-node-timeout 500
+        at 2s partition {a1} from {a2,b1,c1}
+        at 3s a1: CLUSTER FORGET {a2.id}
+        at 5s heal
+        end 8s
+    """
+    assert run(text).succeeded
+    monkeypatch.setattr(SimClusterNode, "forgotten", property(lambda _: (), lambda *_: None))
+    assert "a1 accepts writes" in violation(run(text), "replaced")
