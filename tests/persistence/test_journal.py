@@ -157,6 +157,17 @@ def test_it_is_rewritten_at_the_limits_of_an_aof_and_nosave_still_returns_to_the
     assert start(server)("MGET", "a", "n") == [b"saved", None]
 
 
+def test_a_rewrite_does_not_undo_a_restore_into_the_running_servers_folder():
+    server = saved_and_changed(auto_aof_rewrite_min_size=2000)
+    backup = server.disk.files()["dump.rdb"]
+    server("SAVE")
+    server.disk.overwrite("dump.rdb", backup)
+    server.feed(*[("INCR", "n")] * 200)
+    server.tick()
+    finish_child(server)
+    assert start(server)("MGET", "a", "n") == [b"saved", None]
+
+
 @pytest.mark.parametrize("command", ["BGSAVE", "BGREWRITEAOF"])
 def test_its_rewrite_delays_no_other_child(command):
     server = start(auto_aof_rewrite_min_size=1)

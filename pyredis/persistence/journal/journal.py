@@ -391,8 +391,12 @@ class Journal:
         """Begin a part, and return the fields of the base that it will follow; none on failure."""
         name, fields = self.new_name(), {}
         with self._pausing_on_error():
-            fields = {files.AFTER: label_of(*self._saver.place()).name, NAME: name}
-            self.begin_part(name)
+            snapshot = self._saver.place()
+            fields = {files.AFTER: label_of(*snapshot).name, NAME: name}
+            if self.is_whole and not files.chain(snapshot, fields[files.AFTER]):
+                self.pause("somebody has replaced the snapshot")  # A base would override that one.
+            else:
+                self.begin_part(name)
         return fields | self._further_fields() if name in self._parts else {}
 
     def _write_base(self, fields: Mapping[str, str], process_id: int, report: Report) -> bool:
