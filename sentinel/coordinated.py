@@ -146,7 +146,9 @@ class CoordinatedFailover(Extension):
             return
         if is_replaced:  # Its own FAILOVER command has made it a replica.
             old.transact(now_ms, *node_commands.KILL_CLIENTS)
-        old.link.request("CLIENT", "UNPAUSE")
+        # A rival that has our vote may have promoted a replica already. The pause ends by itself.
+        if is_replaced or self.is_running or group.vote.leader == group.my_id:
+            old.link.request("CLIENT", "UNPAUSE")
         old.writes_paused = False
         if is_replaced:  # The files come last, so that no client waits for the disks.
             for node in (old, group.primary):

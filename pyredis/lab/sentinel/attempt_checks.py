@@ -93,7 +93,9 @@ class FalseAlarmCheck:
         down_after_us = group.settings.down_after_ms * US_PER_MS
         since_us = decided_us - _HEALTHY_AFTER_PERIODS * down_after_us - SLACK_US
         had_command = any(each.last_command_us > since_us for each in self._servers.values())
-        if not had_command and self._reachable_since_us(primary, group) <= since_us:
+        # As in Redis, a Sentinel that has waited for its own disk takes that for silence.
+        is_explained = had_command or node.slow_sync_end_us > since_us
+        if not is_explained and self._reachable_since_us(primary, group) <= since_us:
             self._checkers.fail(
                 "false-alarm", f"{node.name} wants to replace {primary.name}, which is healthy"
             )

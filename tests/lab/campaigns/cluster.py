@@ -304,5 +304,6 @@ class _ScenarioGenerator(AtomicMoves):
         """Yield the steps that end all faults, and a ``repair`` step that waits for recovery."""
         yield from (Step(self.end_us, FreeDisk(node)) for node in self.nodes)
         yield from self.repairs()
-        yield from (Step(self.end_us + _SHUTDOWN_US, Start(node)) for node in self.nodes)
+        for delay_us in _SHUTDOWN_US, 2 * _SHUTDOWN_US:  # and as long again for a slow disk
+            yield from (Step(self.end_us + delay_us, Start(node)) for node in self.nodes)
         yield Step(self.end_us, Repair())

@@ -1,8 +1,11 @@
 """Runs just outside the exemptions of Sentinel's checks of elections and of liveness."""
 
+from pathlib import Path
+
 import pytest
 
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.sentinel.attempt_checks import FalseAlarmCheck
 from pyredis.lab.sentinel.safeguards import adopt_no_config, allow_priority_0
 from pyredis.sentinel import configuration
 from pyredis.sentinel.extensions import addresses
@@ -254,3 +257,25 @@ def test_a_restarted_sentinel_has_forgotten_a_replica_that_it_had_saved(
     ignored = configuration.DIRECTIVES["known-replica"]._replace(read=lambda *args: None)
     monkeypatch.setitem(configuration.DIRECTIVES, "known-replica", ignored)
     assert "b is a primary too" in violation(run(text), "liveness")
+
+
+@pytest.mark.slow
+def test_a_failed_forced_switch_keeps_the_primary_paused_for_a_rival() -> None:
+    outcome = run(Path(__file__).with_name("rival-during-forced-switch.txt").read_text())
+    assert outcome.succeeded, outcome.violations[0]
+
+
+@pytest.mark.slow
+def test_only_its_own_slow_disk_excuses_a_sentinels_false_alarm(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = Path(__file__).with_name("sentinel-with-slow-disk.txt").read_text()
+    assert run(text).succeeded
+    check = FalseAlarmCheck.check
+
+    def without_stall(self, node, *rest):
+        node.slow_sync_end_us = 0
+        check(self, node, *rest)
+
+    monkeypatch.setattr(FalseAlarmCheck, "check", without_stall)
+    assert "which is healthy" in violation(run(text), "false-alarm")
