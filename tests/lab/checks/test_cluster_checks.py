@@ -195,6 +195,11 @@ class TestFailFlag:
         run.decide(run.b, events.MarkedFail, node_id="unknown")
         assert run.result("false-alarm") == SKIPPED
 
+    def test_the_id_that_a_node_had_before_a_reset(self, run: ClusterRun) -> None:
+        run.a.myself.id = "new"
+        run.decide(run.b, events.MarkedFail, node_id="A")
+        assert run.result("false-alarm") == SKIPPED
+
     def test_an_unknown_address(self, run: ClusterRun) -> None:
         run.b.sees.a.host = "gone"
         run.decide(run.b, events.MarkedFail, node_id="A")
