@@ -29,7 +29,7 @@ class DataAge:
         if is_linked != self._was_linked or (is_linked and has_received):
             self._heard_us = node.clock.monotonic_us()
         has_moved = primary != self._primary and myself.shard_id != self._shard
-        if not is_linked and (has_moved or not myself.is_replica):
+        if not is_linked and (has_moved or node.parts.replication.address is None):
             self._heard_us = None
         self._was_linked, self._primary, self._shard = is_linked, primary, myself.shard_id
 
