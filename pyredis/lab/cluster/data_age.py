@@ -31,7 +31,8 @@ class DataAge:
         has_moved = primary != self._primary and myself.shard_id != self._shard
         if not is_linked and (has_moved or node.parts.replication.address is None):
             self._heard_us = None
-        self._was_linked, self._primary, self._shard = is_linked, primary, myself.shard_id
+        self._was_linked = is_linked
+        self._primary, self._shard = primary, myself.shard_id
 
     def milliseconds(self) -> int | None:
         """Return the age, or None if the replica has not synchronized with its shard yet."""
