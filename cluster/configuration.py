@@ -252,7 +252,8 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
             _read_open_slot(cluster, node, word)
     if node is not cluster.myself:
         members.add(cluster, node)
-    return _number(epoch, _EPOCH_MAX)
+    config_epoch = _number(epoch, _EPOCH_MAX)
+    return config_epoch if node.primary is None else 0  # A replica's line has that of its primary.
 
 
 def _read_open_slot(cluster: Cluster, node: KnownNode, word: str) -> None:

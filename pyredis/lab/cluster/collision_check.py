@@ -1,19 +1,16 @@
 """The check that two primaries that reach each other do not keep the same config epoch.
 
 One message between them resolves a collision. Unlike the check ``agreement`` of ``liveness.py``,
-whose name it shares, this one applies while other nodes still have faults. But with ``keep-keys``,
-a restarted primary announces its epoch only after it has heard a majority of the voters.
+whose name it shares, this one applies while other nodes still have faults.
 """
 
 from collections.abc import Iterator
 from typing import Final
 
-from pyredis.base.quorum import majority
 from pyredis.lab.cluster.checked_cluster import (
     CheckedCluster,
     detection_us,
     ping_interval_us,
-    uses,
 )
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.nodes.node import ProcessState
@@ -40,21 +37,11 @@ class CollisionCheck:
         for first, second in self._collisions():
             names = first.name, second.name
             fault_free_us = max(faults.fault_free_since_us(second, [first]), first.fault_free_us)
-            heard_us = max(self._majority_since_us(first), self._majority_since_us(second))
-            self._since_us[names] = max(fault_free_us, heard_us, before.get(names, now_us))
+            self._since_us[names] = max(fault_free_us, before.get(names, now_us))
             if now_us - self._since_us[names] > _limit_us(second):
                 self._run.fail(
                     "agreement", f"{first.name} and {second.name} keep the same config epoch"
                 )
-
-    def _majority_since_us(self, node: SimClusterNode) -> int:
-        """Return since when a node that must hear a majority has been able to; else 0."""
-        if node.incarnation <= 1 or not uses("keep-keys", node):
-            return 0
-        voters = {each.id for each in node.cluster.voters()}
-        found = (each for each in self._run.nodes.values() if each.cluster.myself.id in voters)
-        times_us = sorted(self._run.faults.fault_free_since_us(each, [node]) for each in found)
-        return next(iter(times_us[majority(len(voters)) - 1 :]), self._run.now_us)
 
     def _collisions(self) -> Iterator[tuple[SimClusterNode, SimClusterNode]]:
         """Yield pairs of running primaries with one config epoch; the first knows the second.

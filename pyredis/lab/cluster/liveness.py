@@ -319,15 +319,9 @@ class _Survey:
         needs_all_slots = node.engine.config.cluster_require_full_coverage
         return needs_all_slots or not has_majority(node, self._members)
 
-    def _may_announce(self, node: SimClusterNode) -> bool:
-        """With ``keep-keys``, a restarted primary keeps its epoch secret without a majority."""
-        is_restarted = node.incarnation > 1 and uses("keep-keys", node)
-        return not is_restarted or has_majority(node, self._members)
-
     def agreement(self) -> str:
         """Check that all nodes agree on roles, health and epochs, and replicas are linked."""
-        epochs = [n.cluster.myself.config_epoch for n in self._primaries if self._may_announce(n)]
-        if len(set(epochs)) < len(epochs):
+        if len({n.cluster.myself.config_epoch for n in self._primaries}) < len(self._primaries):
             return "two primaries have the same config epoch"
         for node in self._members.values():
             myself = node.cluster.myself

@@ -7,7 +7,6 @@ import pytest
 from pyredis.base.quorum import majority
 from pyredis.cluster import configuration
 from pyredis.cluster.extensions.keep_keys.stale import StaleClaims
-from pyredis.cluster.extensions.keep_keys.unheard import UnheardClaims
 from pyredis.cluster.model.slots import ALL
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
@@ -281,22 +280,19 @@ def test_only_an_erased_primary_may_keep_a_slot_that_was_assigned_without_an_epo
 
 
 @pytest.mark.slow
-def test_a_restarted_primary_may_share_its_epoch_only_while_it_hears_no_majority(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_a_replica_that_is_reset_does_not_take_its_primarys_epoch_along() -> None:
     text = """
         cluster {a1} {b1,b2} {c1}
         config *: cluster-node-timeout 500
         set ha-extensions keep-keys
         at 2s kill {a1,b1,c1}
+        at 2050ms erase {a1,c1}
         at 2100ms start {a1,b1,c1}
         at 3s b2: CLUSTER RESET SOFT
         at 3100ms b2: CLUSTER MEET 10.0.0.2 6379
         end 20s
     """
-    assert run(f"{text}at 2050ms erase {{a1,c1}}").succeeded
-    monkeypatch.setattr(UnheardClaims, "_has_heard_enough", lambda *_: False)
-    assert "keep the same config epoch" in violation(run(text), "agreement")
+    assert run(text).succeeded
 
 
 @pytest.mark.slow
