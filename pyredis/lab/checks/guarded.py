@@ -49,14 +49,14 @@ def wrong_erasure(
 
 
 def has_shared_new_writes(copies: Copies, primary: DataCopy, late: DataCopy) -> bool:
-    """Return whether a primary has accepted writes, and another replica than ``late`` follows."""
+    """Return whether a primary came back empty, and has new writes and another replica."""
     period = primary.period
     if period is None or period.parent is None:
         return False
-    earlier = period.parent.writes.ever_held
-    is_written = any(held & ~earlier.get(name, 0) for name, held in period.writes.ever_held.items())
+    held, earlier = period.writes.ever_held, period.parent.writes.ever_held
+    was_empty = not any(writes & earlier.get(name, 0) for name, writes in held.items())
     others = (each for each in copies.of.values() if each is not primary and each is not late)
-    return is_written and any(each.period is period for each in others)
+    return was_empty and any(held.values()) and any(each.period is period for each in others)
 
 
 def _could_be_heard(

@@ -52,10 +52,11 @@ class FalseAlarmCheck:
             )
 
     def _find(self, observer: SimClusterNode, node_id: str) -> SimClusterNode | None:
-        """Return the node that has this ID. One that has been reset or erased has a new one."""
+        """Return the node with this ID. Only ``addresses`` flags the old ID of a reset node."""
         member = observer.cluster.nodes.get(node_id)
         found = None if member is None else self._run.node_of(member)
-        return found if found is not None and found.cluster.myself.id == node_id else None
+        is_gone = found is not None and found.cluster.myself.id != node_id
+        return None if is_gone and uses("addresses", observer) else found
 
     def _may_see_fail(self, replica: SimClusterNode, primary: SimClusterNode) -> bool:
         """Return whether a replica may still have an old FAIL flag for its primary."""

@@ -12,6 +12,7 @@ from pyredis.lab.checks.fault_timeline import FaultTimeline
 from pyredis.lab.sentinel.group_view import SLACK_US, serves
 from pyredis.lab.sentinel.process import SimSentinelNode
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
+from pyredis.sentinel.model.events import PrimarySwitched
 from pyredis.sentinel.model.names import is_ip
 
 if TYPE_CHECKING:
@@ -93,8 +94,7 @@ class FalseAlarmCheck:
         down_after_us = group.settings.down_after_ms * US_PER_MS
         since_us = decided_us - _HEALTHY_AFTER_PERIODS * down_after_us - SLACK_US
         had_command = any(each.last_command_us > since_us for each in self._servers.values())
-        # As in Redis, a Sentinel that has waited for its own disk takes that for silence.
-        is_explained = had_command or node.slow_sync_end_us > since_us
+        is_explained = had_command or _has_stalled_at_a_switch(node, since_us)
         if not is_explained and self._reachable_since_us(primary, group) <= since_us:
             self._checkers.fail(
                 "false-alarm", f"{node.name} wants to replace {primary.name}, which is healthy"
@@ -110,3 +110,14 @@ class FalseAlarmCheck:
             if needs_lookup and (each.incarnation > 1 or primary.fault_free_us):
                 fault_free_us = max(fault_free_us, self._faults.resolves_since_us(each))
         return fault_free_us
+
+
+def _has_stalled_at_a_switch(node: SimSentinelNode, since_us: int) -> bool:
+    """Return whether a Sentinel has waited for its disk before it could reach a new primary.
+
+    As in Redis, it takes that time for the primary's silence.
+    """
+    first_us = min(since_us, node.slow_sync_start_us)
+    recent = (event for time_us, event in node.decisions if time_us >= first_us)
+    is_new = any(isinstance(event, PrimarySwitched) for event in recent)
+    return is_new and node.slow_sync_end_us > since_us

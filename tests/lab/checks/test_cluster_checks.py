@@ -196,6 +196,7 @@ class TestFailFlag:
         assert run.result("false-alarm") == SKIPPED
 
     def test_the_id_that_a_node_had_before_a_reset(self, run: ClusterRun) -> None:
+        run.use("addresses")
         run.a.myself.id = "new"
         run.decide(run.b, events.MarkedFail, node_id="A")
         assert run.result("false-alarm") == SKIPPED
