@@ -276,10 +276,11 @@ class Service(StateMachineComponent):
 
     def _stop_replicating(self, action: StopReplicating) -> None:
         replication = self.node.replication
-        has_started_as_replica = action.was_primary and replication.address is not None
+        followed = replication.address
         replication.unfollow()
-        if has_started_as_replica:
-            replication.guard.open_incomplete()
+        if action.was_primary and followed is not None:
+            host, port = followed
+            replication.guard.open_incomplete(former_primary=f"{host}:{port}")
 
     def _pause(self, action: PauseWrites) -> None:
         engine = self.engine

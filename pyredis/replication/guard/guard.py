@@ -73,13 +73,17 @@ class StartupGuard:
             self._apply_setting()
         recorder.update()
 
-    def open_incomplete(self) -> None:
-        """Open the guard of a primary that knows that its files may lack writes."""
+    def open_incomplete(self, former_primary: str = "") -> None:
+        """Open the guard of a primary that knows that its files may lack writes.
+
+        If a full disk has kept it from recording its promotion, the record names no replicas. It
+        then waits for ``former_primary``, which has become one.
+        """
         engine, recorder = self._engine, self.recorder
         if not (engine.config.startup_guard and self._replication.hooks.owns_data()):
             return
         recorder.lacks_data = True
-        recorder.awaited = (recorder.before or Record()).replicas
+        recorder.awaited = (recorder.before or Record()).replicas or former_primary
         self._new_machine().open_incomplete(engine.monotonic_ms, set(recorder.awaited.split()))
         self._on_state_change()
         if self.state:
