@@ -272,12 +272,16 @@ class Group:
             instance.link.close()
             self.shared.peer_links.pop((instance.name, instance.host, instance.port), None)
 
+    def _close_probes(self) -> None:
+        for link, _ in self.probes.values():
+            link.close()
+        self.probes.clear()
+
     def close(self) -> None:
         """Release all links, because the group is no longer monitored."""
         for instance in self.members():
             self.drop(instance)
-        for link, _ in self.probes.values():
-            link.close()
+        self._close_probes()
 
     def send_hello_now(self) -> None:
         """Schedule an immediate hello message to every member.
@@ -307,6 +311,7 @@ class Group:
         primary.down_since_ms = primary.rebooted_ms = None
         primary.run_id = primary.shown_run_id = ""
         primary.aliases.clear()
+        self._close_probes()  # or the aliases could not be found again before these expire
         primary.report = primary.report._replace(is_primary=True, replicas=())
         primary.role_since_ms = now_ms
         self.emit(events.GroupReset(self.name))
