@@ -500,6 +500,8 @@ def _replication(node: DataNode) -> Text:
         yield from _link_times(replica, role.link_up, monotonic_ms)
         if role.divergence.is_detected:
             yield "replica_diverged:1\r\n"  # Differs from Redis: see replication/divergence.py
+        if position := node.saver.position():  # Differs from Redis: see persistence/position.py
+            yield f"data_position:{position}\r\n"
         yield (
             f"slave_priority:{engine.config.replica_priority}\r\n"
             f"slave_read_only:{_BIT[engine.config.replica_read_only]}\r\n"

@@ -10,7 +10,8 @@ The first line that applies to a server gives its ``Holding``:
     Another replica has one of the group's replication IDs   OLD_DATA
     Otherwise                                                HISTORY
 
-A replica's HISTORY counts as OLD_DATA if a later history has superseded it.
+A replica's HISTORY counts as OLD_DATA if a later history has superseded it. A restart from a
+journal or an AOF loses the ID, so OLD_DATA counts as HISTORY if its position is ahead of the others.
 """
 
 from typing import Final
@@ -31,6 +32,8 @@ def copy_of(group: Group, node: MonitoredNode) -> Copy:
     held = holding(group, node)
     if held is Holding.HISTORY and _is_superseded(group, node):
         held = Holding.OLD_DATA
+    elif held is Holding.OLD_DATA and _is_ahead_of_linked(group, node):
+        held = Holding.HISTORY
     return Copy(
         node.name,
         held,
@@ -70,6 +73,12 @@ def _is_unconnected(node: MonitoredNode) -> bool:
 def _linked_replicas(group: Group) -> list[MonitoredNode]:
     """Return the replicas that are up, and have been connected to a primary."""
     return [n for n in group.replicas.values() if not n.is_down and not _is_unconnected(n)]
+
+
+def _is_ahead_of_linked(group: Group, node: MonitoredNode) -> bool:
+    """Return whether a server has all writes of each connected replica, and more."""
+    own, others = node.report.data, [each.report.data for each in _linked_replicas(group)]
+    return bool(others) and all(own and other and own.is_ahead_of(other) for other in others)
 
 
 def _differs_from_group(group: Group, node: MonitoredNode) -> bool:

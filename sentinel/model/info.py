@@ -7,13 +7,14 @@ uses. Fields about following a primary are read only for a replica.
 import re
 from typing import Final, NamedTuple
 
+from pyredis.persistence.position import Position, parse
 from pyredis.protocol.client.info import parse_info, select_fields
 from pyredis.sentinel.model.settings import PORT_MAX
 
 _FIELDS: Final = select_fields(
     r"run_id|role|slave\d+|slave_priority|slave_repl_offset|replica_announced|master_(?:host|port"
     r"|link_status|link_down_since_seconds|repl_offset|failover_state|replid2?)|second_repl_offset"
-    r"|replica_diverged|startup_guard|uptime_in_seconds"
+    r"|replica_diverged|data_position|startup_guard|uptime_in_seconds"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
 # no whitespace: hosts are written to the configuration file
@@ -44,6 +45,7 @@ class Report(NamedTuple):
     guard_state: str = ""  # what startup-guard does after its restart; "" if nothing
     uptime_ms: int = 0
     has_diverged: bool = False  # it has stopped at a command that failed on it
+    data: Position | None = None  # which writes a replica has; Redis does not say
     text: bytes = b""  # the whole reply, for SENTINEL INFO-CACHE
 
     @property
@@ -108,6 +110,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         replica_position=(fields.get("master_replid", ""), _number(fields, "slave_repl_offset")),
         is_announced=fields.get("replica_announced", "1") != "0",
         has_diverged=fields.get("replica_diverged") == "1",
+        data=parse(fields.get("data_position", "")),
         # Redis reports -1 until the link has been up once.
         has_never_synced=fields.get("master_link_down_since_seconds") == "-1",
     )

@@ -17,7 +17,14 @@ from tests.support import new_client
 
 pytestmark = pytest.mark.needs("micromamba")
 
-RESTART_FIELDS = {"journal_status", "loaded_from", "taken_back_from", "kept_copies", "aof_position"}
+RESTART_FIELDS = {
+    "journal_status",
+    "loaded_from",
+    "taken_back_from",
+    "kept_copies",
+    "aof_position",
+    "data_position",
+}
 OWN_FIELDS = {"pyredis_version", "acl_access_denied_db", *RESTART_FIELDS}
 ACTIVITY = [
     "CONFIG SET slowlog-log-slower-than 0 latency-monitor-threshold 1",
