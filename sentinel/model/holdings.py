@@ -11,7 +11,7 @@ The first line that applies to a server gives its ``Holding``:
     Otherwise                                                HISTORY
 
 A replica's HISTORY counts as OLD_DATA if a later history has superseded it. A restart from a
-journal or an AOF loses the ID, so OLD_DATA counts as HISTORY if its position is ahead of the others.
+journal or an AOF loses the ID, so OLD_DATA counts as HISTORY if its position is ahead.
 """
 
 from typing import Final
