@@ -142,6 +142,8 @@ class Service(StateMachineComponent):
 
     def deliver(self, event: Event) -> None:
         """Pass a link event or a tick to the state machine, and perform its actions."""
+        if self.engine.exit_status is not None:
+            return  # The file is final, so no later packet may reveal a new epoch or a vote.
         for each in self.authenticator.incoming(event):
             self._perform_step(self.machine.step(self.engine.monotonic_ms, each))
 

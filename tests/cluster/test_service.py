@@ -10,6 +10,8 @@ from pyredis.cluster.model.view import SAVE_RETRY_MS, SYNC_DELAY_MS
 from pyredis.cluster.rules import members, roles
 from pyredis.cluster.server import admin, status
 from pyredis.protocol.resp import encode
+from tests.cluster.rig import NEXT_EPOCH
+from tests.cluster.scripted import Node
 from tests.support import EngineClient, parse_reply
 from tests.support.cluster_node import Shell, add_known_node, make_node, run_batch, serving
 
@@ -116,6 +118,14 @@ def test_a_pending_write_of_nodes_conf_is_done_at_shutdown() -> None:
     assert other.id not in service.shell.text
     node.engine.jobs.end(0)
     assert other.id in service.shell.text
+
+
+def test_no_packet_is_handled_after_the_last_write_of_nodes_conf() -> None:
+    node = Node("primary_a")
+    with node.at_once():
+        node.server.engine.jobs.end(0)
+        node.replica_b.take_over(NEXT_EPOCH)
+    assert node.server.service.cluster.current_epoch < NEXT_EPOCH
 
 
 def test_a_write_that_failed_is_tried_again() -> None:
