@@ -94,6 +94,7 @@ class _Replacement:
     epoch: int
     slots: int
     discoverable_us: int  # since when the old primary can learn of it, from the winner or a voter
+    resets: int  # of the winner, before its election
 
 
 class ReplacedCheck:
@@ -107,7 +108,8 @@ class ReplacedCheck:
     def on_replaced(self, old: SimClusterNode, winner: SimClusterNode, epoch: int) -> None:
         """Record that ``winner`` has been elected in the place of ``old``."""
         slots = winner.cluster.myself.slots
-        self._replacements[old.name] = _Replacement(winner, epoch, slots, self._run.now_us)
+        now_us = self._run.now_us
+        self._replacements[old.name] = _Replacement(winner, epoch, slots, now_us, winner.resets)
         old.is_watched = True  # ``check_state`` ends this when there is nothing left to check.
 
     def on_new_claim(self, node: SimClusterNode) -> None:
@@ -161,6 +163,8 @@ class ReplacedCheck:
         winner = replacement.winner
         if winner.cluster.myself.id.encode() in old.forgotten:
             return False  # As in Redis, it ignores all news of that node.
+        if winner.resets != replacement.resets:
+            return False  # It has given the slots up. As in Redis, the old primary has them again.
         if not self._run.is_blocked(winner, old):
             return True
         voters = (self._run.node_of(each) for each in old.cluster.voters())

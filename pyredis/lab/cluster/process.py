@@ -46,6 +46,7 @@ class SimClusterNode(SimDataNode):
     vote: tuple[int, str | None] = (0, None)  # the last vote on disk: epoch and candidate
     set_slots = 0  # the slots that an operator has ever named to it in CLUSTER SETSLOT
     forgotten: tuple[bytes, ...] = ()  # the IDs that its last process got in CLUSTER FORGET
+    resets = 0  # the CLUSTER RESET commands that it has got
     starts_us: tuple[int, ...] = ()  # when each of its processes began
     stream_ends_us: tuple[int, ...] = ()  # when it sent STREAM-EOF, as the source of a move
 
@@ -171,6 +172,8 @@ class ClusterProgram(DataProgram):
                 self._host_node.set_slots |= 1 << (int(slot) % SLOTS)
             case [b"CLUSTER", b"FORGET", _]:
                 self._host_node.forgotten += (argv[2],)
+            case [b"CLUSTER", b"RESET", *_]:
+                self._host_node.resets += 1
         super().command(argv, on_reply, connection)
 
     def report(self) -> None:

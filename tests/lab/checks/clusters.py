@@ -56,7 +56,7 @@ class ClusterRun(StubRun):
             node.myself = node.cluster.myself
             node.sees = Stub(**{each.host: each for each in node.cluster.nodes.values()})
             node.data_age = Stub(milliseconds=lambda view=node.cluster: view.data_age_ms)
-            node.forgotten = ()
+            node.forgotten, node.resets = (), 0
             node.vote = (0, None)
             node.is_watched = False
             node.knows_others = True

@@ -12,6 +12,7 @@ from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.cluster import exemptions, false_alarm_check
+from pyredis.lab.cluster.failover_model import elections
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
 from pyredis.replication.role import Replication
@@ -310,3 +311,45 @@ def test_a_replaced_primary_may_go_on_only_if_it_was_told_to_forget_its_successo
     assert run(text).succeeded
     monkeypatch.setattr(SimClusterNode, "forgotten", property(lambda _: (), lambda *_: None))
     assert "a1 accepts writes" in violation(run(text), "replaced")
+
+
+@pytest.mark.slow
+def test_a_replaced_primary_may_go_on_only_if_its_successor_has_been_reset(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = """
+        cluster {a1,a2} {b1} {c1}
+        config *: cluster-node-timeout 500
+        at 2s kill a1
+        at 5s a2: CLUSTER RESET SOFT
+        at 5100ms a2: CLUSTER MEET 10.0.0.4 6379
+        at 6s a2: CLUSTER REPLICATE {c1.id}
+        at 7s start a1
+        end 16s
+    """
+    assert run(text).succeeded
+    monkeypatch.setattr(SimClusterNode, "resets", property(lambda _: 0, lambda *_: None))
+    assert "a1 accepts writes" in violation(run(text), "replaced")
+
+
+@pytest.mark.slow
+def test_a_better_replica_is_no_rival_while_it_waits_after_a_forced_election(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    text = """
+        cluster {a1,a2,a3} {b1,b2} {c1}
+        config *: cluster-node-timeout 2000
+        load w to slot 0 from 2s until 4s mix none
+        at 2900ms partition {a1} -> {a3}
+        at 3s delay {a2} -> {a1,b1,c1} 150ms
+        at 3150ms b2: CLUSTER FAILOVER FORCE
+        at 3150ms a2: CLUSTER FAILOVER FORCE
+        at 3600ms heal
+        at 3600ms partition {a1} -> {a3}
+        at 4499ms heal
+        at 4500ms power-off a1
+        end 11s
+    """
+    assert Cause.PASSED_OVER in causes(run(text))
+    monkeypatch.setattr(elections.ElectionModel, "_has_failed_by_command", lambda *_: False)
+    assert "although a2 had them" in violation(run(text))

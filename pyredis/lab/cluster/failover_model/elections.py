@@ -9,7 +9,7 @@ A *rival* is another replica that could have taken over: it may fail over, and i
 winner and all running voters without a lost packet since its primary was lost. Ranks only order the
 first requests for votes. If a voter misses these, or has voted for another shard in that epoch, any
 replica may win, so the winner has no rivals. Nor can a rank favor a replica that has restarted
-without its offset, as from an AOF.
+without its offset, as from an AOF, or one that has just lost an election that an operator forced.
 """
 
 from collections.abc import Mapping
@@ -30,6 +30,7 @@ _SUSPICION_TIMEOUTS: Final = 5
 which the failure report is valid, and two for which FAIL then lasts."""
 _ELECTION_DELAY_US: Final = US_PER_S
 _CUT_OFF_TIMEOUTS: Final = 2
+_RETRY_TIMEOUTS: Final = 4
 """How many node timeouts before its replacement a running primary counts as lost: one for the
 detection of the failure, and one for the age of the offsets that replicas learn by gossip."""
 _START_OF_RUN_US: Final = 0
@@ -145,9 +146,17 @@ class ElectionModel:
             if each is not old
             and self._is_same_shard(each, winner)
             and not each.engine.config.cluster_replica_no_failover
+            and not self._has_failed_by_command(self._nodes[each.name])
             and (each.incarnation == 1 or self._nodes[each.name].cluster.server.offset())
             and self._model.faults.reliable_since_us(each, [winner, *voters]) < lost_us
         ]
+
+    def _has_failed_by_command(self, replica: SimClusterNode) -> bool:
+        """Return whether a replica must still wait after losing a forced election, as in Redis."""
+        wait_us = _RETRY_TIMEOUTS * max(_node_timeout_us(replica), US_PER_S) + _ELECTION_DELAY_US
+        since_us = self._world.now_us - wait_us
+        request = self._model.last_command(replica.name, since_us, "CLUSTER", "FAILOVER")
+        return request is not None and "FORCE" in request.words
 
     def _voters_since(self, since_us: int) -> list[SimClusterNode]:
         """Return the voters, except those that were down all the time and so favored nobody."""
