@@ -66,6 +66,9 @@ def stable_primary(group: Deployment, timeout_s: float = WAIT_S) -> Service:
                 known = map(parse_pairs, sentinel.call("SENTINEL", kind, "mymaster"))
                 if [each["flags"] for each in known] != [flags] * 2:
                     return False
+        # A replica is connected a moment before its primary counts it, and so accepts writes.
+        if b"min_slaves_good_slaves:2" not in primary.call("INFO", "replication"):
+            return False
         return all(each is primary or each.call("ROLE")[:4] == following for each in group.nodes)
 
     eventually(is_stable, "the group is stable", timeout_s)
