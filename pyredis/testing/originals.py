@@ -65,7 +65,8 @@ class _UnpatchedModule(ModuleType):
         is_constant = name in real and (callable(real[name]) or name in _OF_THE_PLATFORM)
         if is_constant and get_ident() in _unpatched_threads:
             return real[name]
-        return super().__getattribute__(name)
+        # Not super(): another thread, or code from the JIT, can get here after the class is back.
+        return ModuleType.__getattribute__(self, name)
 
 
 @contextlib.contextmanager

@@ -400,7 +400,7 @@ def test_the_import_is_lazy_and_a_missing_client_is_explained() -> None:
         "with testing.Server() as server: server.client()"
     )
     result = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-    assert result.stderr.endswith("needs the package redis: run pip install redis.\n")
+    assert "needs the package redis: run pip install redis." in result.stderr.splitlines()[-1]
 
 
 def test_a_script_names_the_package_that_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:

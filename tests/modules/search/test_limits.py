@@ -194,14 +194,18 @@ def test_a_cursor_counts_as_what_it_holds(words: str) -> None:
     request = f"FT.AGGREGATE items {words} WITHCURSOR COUNT 10".split()
     client(*request)  # This loads the libraries, and fills their caches.
     counted_bytes = client.node.memory.not_counted_bytes()
-    gc.collect()  # Objects from the interpreter's free lists would not be traced.
-    tracemalloc.start()
-    try:
-        client(*request)
-        gc.collect()
-        held_bytes, _ = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
+
+    def measure() -> int:
+        gc.collect()  # Objects from the interpreter's free lists would not be traced.
+        tracemalloc.start()
+        try:
+            client(*request)
+            gc.collect()
+            return tracemalloc.get_traced_memory()[0]
+        finally:
+            tracemalloc.stop()
+
+    held_bytes = min(measure() for _ in range(3))  # The JIT allocates too, whenever it compiles.
     assert 0.5 < counted_bytes / held_bytes < 2.5
 
 
