@@ -105,7 +105,9 @@ class Runner:
         for path in folder.glob("tests/unit/latency-monitor.tcl"):
             path.write_bytes(path.read_bytes().replace(b"-threshold 20\n", b"-threshold 2\n"))
         (folder / "src").mkdir()
-        server = f'{shlex.join(subject.server)} "$@" {shlex.join(subject.arguments)}'
+        # Without a file, a test checks the command line, whose last option would swallow ours.
+        extra = f'case "$1" in -*) ;; *) set -- "$@" {shlex.join(subject.arguments)} ;; esac'
+        server = f'{shlex.join(subject.server)} "$@"'
         for name, line in {
             "redis-server": server,
             "redis-sentinel": f"{server} --sentinel",
@@ -113,8 +115,9 @@ class Runner:
             "redis-cli": f'{shlex.quote(str(self.programs / "redis-cli"))} "$@"',
             "redis-benchmark": f'{shlex.quote(str(self.programs / "redis-benchmark"))} "$@"',
         }.items():
+            first = f"{extra}\n" if line.startswith(server) else ""
             # The tests send signals to the PID that they started, hence exec.
-            (folder / "src" / name).write_text(f"#!/bin/sh\nexec {line}\n")
+            (folder / "src" / name).write_text(f"#!/bin/sh\n{first}exec {line}\n")
             (folder / "src" / name).chmod(0o755)
 
     def _execute(self, command: list[str], variables: dict[str, str], folder: Path) -> int | None:
