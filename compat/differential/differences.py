@@ -61,6 +61,9 @@ def _vector_set_copy(argv: list[bytes], expected: Any, got: Any) -> bool:
 
 
 def _saturates(argv: list[bytes], expected: Any, got: Any) -> bool:
+    if isinstance(expected, list) and isinstance(got, list) and len(expected) == len(got):
+        pairs = zip(expected, got, strict=True)
+        return all(one == other or _saturates(argv, one, other) for one, other in pairs)
     return (expected, got) == (-INT64_MAX - 1, INT64_MAX)
 
 

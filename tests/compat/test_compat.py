@@ -193,6 +193,9 @@ def test_comparison_rules_allow_undefined_behavior() -> None:
     extremes = [b"DECR", b"k"], -(2**63), 2**63 - 1
     assert differences.explain(*extremes, in_script=True)
     assert not differences.explain(*extremes)
+    argv, lowest, highest = extremes
+    assert differences.explain(argv, [1, lowest], [1, highest], in_script=True)
+    assert not differences.explain(argv, [1, lowest], [2, highest], in_script=True)
     assert len(differences.ROWS) <= 8
 
 
