@@ -170,6 +170,8 @@ def loading_replica(side: Side) -> Figures:
         failover_timeout_ms=timeout_s * 1000,
         directives=["loading-process-events-interval-bytes 1024"],
     ) as group:
+        if side.sentinel is local.PYREDIS_SENTINEL:  # After a handover, nothing would be loaded.
+            group.sentinels[0].call("SENTINEL", "CONFIG", "SET", "ha-extensions", "best-copy")
         old = group.primary()
         fill(old, 6000, 1000)
         _await_stream(old, replicas=2)
