@@ -120,7 +120,7 @@ def test_an_aof_that_is_switched_on_appears_whole_or_not_at_all(server: Recorded
 
 
 def test_waitaof_waits_for_the_base_of_an_aof_that_is_on_again(server: RecordedServer) -> None:
-    server.start(*ALWAYS)
+    server.start(*ALWAYS, "--journal", "no")  # which the next cron would begin, with "b"
     server("SET", "a", 1)
     server("CONFIG", "SET", "appendonly", "no")
     server("RENAME", "a", "b")
