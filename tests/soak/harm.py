@@ -200,6 +200,7 @@ class Verdict(Enum):
     FAILED = "FAILED a check"
 
 
+@reduced_gc()  # once for all its runs, since entering it visits every object
 def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
     """Compare ``all`` with ``none``. Return the verdict, and a description of any difference."""
     extended = run(scenario, seed, "all")
