@@ -228,6 +228,7 @@ INFO_SINCE_8 = {  # the installed Redis may lack these; tests/compat/behavior/ c
 def comparable(server: Server) -> dict[str, str]:
     """Return INFO replication without the fields that necessarily differ."""
     info = {name: value for name, value in server.info().items() if name not in INFO_SINCE_8}
+    info.pop("data_position", None)  # Redis has no such field.
     if "slave0" in info:
         info["slave0 fields"] = " ".join(
             each.partition("=")[0] for each in info["slave0"].split(",")
