@@ -22,7 +22,7 @@ from pyredis.config.kinds import encode, quoted
 from pyredis.local.foreign import bus_options
 from pyredis.local.layout import PYREDIS, NodeSpec, Program
 from pyredis.local.ports import HOST, free_cluster_port
-from pyredis.local.waiting import wait_until
+from pyredis.local.waiting import WaitTimeoutError, wait_until
 from pyredis.protocol.client.blocking import (
     Client,
     Target,
@@ -37,6 +37,7 @@ START_S: Final = 60.0
 STOP_S: Final = 20.0  # a primary waits for its replicas for ten seconds
 REPLY_S: Final = 60.0
 _BIND_S: Final = 3.0  # A server whose port is taken exits within this time.
+_ORPHAN_S: Final = 3.0
 _CALL_ATTEMPTS: Final = 4
 _LOG_LINES_SHOWN: Final = 20
 
@@ -353,10 +354,17 @@ class Process:
             self.resume()
 
     def kill(self) -> None:
-        """Kill the process, as in a crash, and wait for it to exit."""
+        """Kill the process, as in a crash, and wait for it to exit.
+
+        A child that is saving outlives it, and still changes the directory. On Linux, this also
+        waits for such a child, for up to three seconds.
+        """
         if self.is_up:
+            children = linux.children_of(self.popen.pid)
             self._signal(subprocess.Popen.kill, State.KILLED)
             self.popen.wait()
+            with contextlib.suppress(WaitTimeoutError):  # Redis' child completes its save.
+                wait_until(lambda: not any(map(linux.is_running, children)), _ORPHAN_S)
         self._disconnect()
 
     def terminate(self) -> None:

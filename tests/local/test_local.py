@@ -111,6 +111,17 @@ def test_the_life_of_a_server(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux lists the children of a process")
+def test_no_child_is_still_writing_after_a_kill() -> None:
+    with local.LocalServer("--rdb-key-save-delay", "100000") as server:
+        server.call("MSET", *range(2000))
+        server.call("BGSAVE")
+        local.wait_until(lambda: any(server.folder.glob("temp-*")))
+        server.kill()
+        assert not any(server.folder.glob("temp-*"))
+
+
+@pytest.mark.slow
 def test_replication() -> None:
     with local.LocalReplicationGroup() as group:
         primary, replica = group.servers

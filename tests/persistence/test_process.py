@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from pyredis.base.system import linux
 from tests.support import WireClient
 from tests.support.processes import (
     children_of,
@@ -191,15 +192,8 @@ def test_child_exits_when_the_server_is_killed(tmp_path: Path) -> None:
             other.read()
         node.process.kill()
         node.process.wait()
-        until(lambda: not Path(f"/proc/{child}/cmdline").exists() or _is_gone(child))
+        until(lambda: not linux.is_running(child))
         until(lambda: data_files(tmp_path) == [])
-
-
-def _is_gone(process_id: int) -> bool:
-    try:
-        return b" Z " in Path(f"/proc/{process_id}/stat").read_bytes()
-    except OSError:
-        return True
 
 
 @pytest.mark.slow

@@ -105,6 +105,27 @@ def set_title(text: str) -> None:
     libc.prctl(_PR_SET_NAME, ctypes.c_char_p(name), 0, 0, 0)
 
 
+def children_of(process_id: int) -> list[int]:
+    """Return the IDs of a process's children; none if the system does not show them."""
+    found: list[int] = []
+    folder = f"/proc/{process_id}/task"
+    with contextlib.suppress(OSError):
+        for thread in os.listdir(folder):
+            path = f"{folder}/{thread}/children"
+            with contextlib.suppress(FileNotFoundError), open(path, encoding="ascii") as children:
+                found += map(int, children.read().split())
+    return found
+
+
+def is_running(process_id: int) -> bool:
+    """Return whether a process exists and has not exited. A zombie has exited."""
+    try:
+        with open(f"/proc/{process_id}/stat", "rb") as file:
+            return not file.read().rpartition(b")")[2].startswith(b" Z")
+    except OSError:
+        return False
+
+
 def owns_port(process_id: int, port: int) -> bool | None:
     """Return whether a process, or a descendant of it, is the one that listens on a TCP port.
 
@@ -142,8 +163,6 @@ def _open_files(process_id: int) -> Iterator[str]:
     for descriptor in os.listdir(f"{folder}/fd"):
         with contextlib.suppress(FileNotFoundError):  # It has just been closed.
             yield os.readlink(f"{folder}/fd/{descriptor}")
-    for thread in os.listdir(f"{folder}/task"):
-        path = f"{folder}/task/{thread}/children"
-        with contextlib.suppress(FileNotFoundError), open(path, encoding="ascii") as children:
-            for child in children.read().split():
-                yield from _open_files(int(child))
+    for child in children_of(process_id):
+        with contextlib.suppress(FileNotFoundError):  # It has just ended.
+            yield from _open_files(child)
