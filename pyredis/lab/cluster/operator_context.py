@@ -52,10 +52,14 @@ class OperatorContext(NamedTuple):
     is_settled: Callable[[], bool]  # whether the liveness checks have passed since the last fault
 
     def members(self) -> dict[str, NodeView]:
-        """Return the running nodes that know another node and are known by one."""
+        """Return the running nodes that know another node and are known by another member."""
         views = self.views()
-        known = {each for view in views.values() for each in view.known if each != view.id}
-        return {name: v for name, v in views.items() if len(v.known) > 1 and v.id in known}
+        while True:
+            known = {each for view in views.values() for each in view.known if each != view.id}
+            members = {name: v for name, v in views.items() if len(v.known) > 1 and v.id in known}
+            if len(members) == len(views):
+                return members
+            views = members
 
     def primaries(self) -> dict[str, NodeView]:
         """Return the views of the running members that are primaries, by name."""
