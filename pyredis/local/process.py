@@ -37,7 +37,7 @@ START_S: Final = 60.0
 STOP_S: Final = 20.0  # a primary waits for its replicas for ten seconds
 REPLY_S: Final = 60.0
 _BIND_S: Final = 3.0  # A server whose port is taken exits within this time.
-_ORPHAN_S: Final = 3.0
+_ORPHAN_S: Final = 3.0  # how long ``kill`` waits for the children of the killed process
 _CALL_ATTEMPTS: Final = 4
 _LOG_LINES_SHOWN: Final = 20
 

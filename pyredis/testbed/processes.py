@@ -13,6 +13,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from pyredis.base.system import linux
 from pyredis.local import Member, NodeSpec
 
 
@@ -52,10 +53,9 @@ class ServerProcess(Member):
     def kill_child(self) -> None:
         """Send SIGKILL to the server's child process, if it has one."""
         if self.is_up:
-            for path in Path(f"/proc/{self.popen.pid}/task").glob("*/children"):
+            for child in linux.children_of(self.popen.pid):
                 with contextlib.suppress(OSError):
-                    for pid in path.read_text().split():
-                        os.kill(int(pid), signal.SIGKILL)
+                    os.kill(child, signal.SIGKILL)
 
     def fill_disk(self, *, is_full: bool) -> None:
         """Make all writes to files fail, also after a restart; or let them succeed again."""

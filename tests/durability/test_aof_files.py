@@ -120,7 +120,8 @@ def test_an_aof_that_is_switched_on_appears_whole_or_not_at_all(server: Recorded
 
 
 def test_waitaof_waits_for_the_base_of_an_aof_that_is_on_again(server: RecordedServer) -> None:
-    server.start(*ALWAYS, "--journal", "no")  # which the next cron would begin, with "b"
+    # A journal would begin once the AOF is off, and add an outcome that holds only "b".
+    server.start(*ALWAYS, "--journal", "no")
     server("SET", "a", 1)
     server("CONFIG", "SET", "appendonly", "no")
     server("RENAME", "a", "b")

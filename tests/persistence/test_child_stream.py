@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from pyredis.base.interfaces.system import ChildEnd, Report, StreamJob, Write
+from pyredis.base.system import linux
 from pyredis.server.process.children import ForkedChildren
 from tests.support import ROOT
 from tests.support.systems import descriptors
@@ -188,17 +189,8 @@ def test_the_child_ends_when_the_server_is_killed() -> None:
     server.stdout.read()  # returns when the child, which shares this stdout, exits
     server.stdout.close()
     deadline = time.monotonic() + 10
-    while not _gone(child):
+    while linux.is_running(child):
         assert time.monotonic() < deadline
-
-
-def _gone(process_id: int) -> bool:
-    """Return whether the process has exited; its new parent may not have reaped it yet."""
-    try:
-        with open(f"/proc/{process_id}/stat") as file:
-            return file.read().rsplit(")", 1)[1].split()[0] == "Z"
-    except OSError:
-        return True
 
 
 def test_another_thread_causes_no_warning(children: ForkedChildren) -> None:
