@@ -82,6 +82,14 @@ nav:
       - when-to-use-redis.md
       - failover.md
       - tour.md
+      - chapters/requests.md
+      - chapters/memory.md
+      - chapters/persistence.md
+      - chapters/replication.md
+      - chapters/sentinel.md
+      - chapters/slots.md
+      - chapters/gossip.md
+      - chapters/raft.md
       - Architecture: repository/ARCHITECTURE.md
       - Inside replication: repository/pyredis/replication/README.md
       - Inside Sentinel: repository/sentinel/README.md
