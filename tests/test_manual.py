@@ -19,13 +19,12 @@ TRANSCRIPTS = {
     "tutorial-test.md": (),
     "tutorial-study.md": (),
     "algorithm-projects.md": (),
-    "features.md": (),
+    "reference/differences.md": (),
     "histories.md": (),
     "restart.md": (),
     "switch.md": (),
-    "tools.md": (),
+    "tools.md": ("curl", "promtool"),
     "migrate.md": ("redis-server",),
-    "monitoring.md": ("curl", "promtool"),
 }
 
 

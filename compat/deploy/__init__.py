@@ -1,4 +1,4 @@
-"""Runs and validates the files in ``deploy/`` and the commands in ``docs/deploy.md``.
+"""Runs and validates the files in ``deploy/`` and the commands in ``docs/containers.md``.
 
 The Compose files run under Docker, and the Kubernetes manifests in a cluster that the caller names.
 

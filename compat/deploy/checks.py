@@ -12,6 +12,7 @@ from typing import Final
 
 from compat.environments import ROOT, conda_environment, python_environment
 
+PAGES: Final = ("docs/containers.md", "docs/reference/deployments.md")
 RUN_S: Final = 400
 LOG_LINES: Final = 12  # shown of each server after a failure
 _KUBERNETES: Final = ("kubernetes-server=1.34.3", "kubernetes-client=1.34.3", "etcd")
@@ -50,15 +51,15 @@ def run(*command: object, env: Mapping[str, str] | None = None, text: str = "") 
     return done.stdout
 
 
-def documented(title: str, page: str = "deploy.md") -> str:
-    """Return the block with this title, from a page in docs/."""
-    text = (ROOT / "docs" / page).read_text()
+def documented(title: str) -> str:
+    """Return the block with this title, from the manual's pages on containers."""
+    text = "".join((ROOT / page).read_text() for page in PAGES)
     return re.findall(rf'^```\w+ title="{title}"\n(.*?)^```', text, re.S | re.M)[0]
 
 
-def run_documented(*titles: str, env: Mapping[str, str], page: str = "deploy.md") -> dict[str, str]:
-    """Run blocks of a page in one shell, and return its environment afterwards."""
-    return environment_after("".join(documented(title, page) for title in titles), env)
+def run_documented(*titles: str, env: Mapping[str, str]) -> dict[str, str]:
+    """Run blocks of the manual in one shell, and return its environment afterwards."""
+    return environment_after("".join(documented(title) for title in titles), env)
 
 
 def environment_after(script: str, env: Mapping[str, str]) -> dict[str, str]:

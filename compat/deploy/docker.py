@@ -1,4 +1,4 @@
-"""A Compose project on a Docker engine, which is driven by the commands of docs/deploy.md.
+"""A Compose project on a Docker engine, which is driven by the commands of docs/containers.md.
 
 The engine must run on this host: the checks connect to the containers' addresses, and change the
 files in their volumes. This process must have a mount namespace of its own, in which it gets an
@@ -34,7 +34,7 @@ def prepare() -> None:
 
 
 class Project:
-    """The services that the block of docs/deploy.md with this title starts."""
+    """The services that the block of docs/containers.md with this title starts."""
 
     def __init__(self, title: str, env: Mapping[str, str]) -> None:
         require(documented(title).endswith(_UP), f"the block {title!r} ends with {_UP!r}")

@@ -57,7 +57,7 @@ class Namespace:
         return json.loads(self.kubectl("get", kind, "--output=json", *options))["items"]
 
     def follow_manual(self, title: str) -> None:
-        """Run a block of docs/deploy.md, with this namespace in place of the manual's."""
+        """Run a block of docs/containers.md, with this namespace in place of the manual's."""
         run("sh", "-ec", documented(title).replace(MANUAL_NAMESPACE, self.name), env=self._env)
 
     @contextlib.contextmanager

@@ -27,7 +27,6 @@ from compat.deploy.checks import (
 from compat.deploy.deployment import eventually
 from pyredis.base.version import VERSION
 
-PAGE: Final = "containers.md"
 _DOCKER0: Final = "172.17.0.1"
 _CONTAINER: Final = "pyredis-group"
 _EXEC: Final = ("docker", "exec", _CONTAINER)
@@ -52,7 +51,7 @@ def check(_inspect: object) -> None:
         "COMPOSE_PROJECT_NAME": f"pyredis-check-{os.urandom(4).hex()}",
         "ADDRESS": _DOCKER0,
     }
-    env = run_documented("choose a password", "build the image", env=os.environ | own, page=PAGE)
+    env = run_documented("choose a password", "build the image", env=os.environ | own)
     with _application_image():
         _check_group_on_host(env)
         _check_published_ports(env)
@@ -62,7 +61,7 @@ def check(_inspect: object) -> None:
 
 def _shell(title: str, env: Mapping[str, str]) -> str:
     """Run a block, and return its output. Raises Failed."""
-    return run("sh", "-ec", documented(title, PAGE), env=env)
+    return run("sh", "-ec", documented(title), env=env)
 
 
 @contextlib.contextmanager
@@ -95,7 +94,7 @@ def _check_group_on_host(env: Mapping[str, str]) -> None:
         output = _shell("group on the host", env)
         require(output.endswith(_FIRST_ROUND), f"the application writes: {output}")
         run("pyredis", "up", "kill", "primary", env=env)
-        _, *without_start = documented("group on the host", PAGE).splitlines()
+        _, *without_start = documented("group on the host").splitlines()
         output = run("sh", "-ec", "\n".join(without_start), env=env)
         require(output == _LATER_ROUND, f"the application finds the new primary: {output}")
     finally:
@@ -133,7 +132,7 @@ def _check_published_for_others(env: Mapping[str, str]) -> None:
 
 
 def _check_compose(env: Mapping[str, str]) -> None:
-    Path("compose.yaml").write_text(documented("compose.yaml", PAGE))
+    Path("compose.yaml").write_text(documented("compose.yaml"))
     try:
         output = _shell("CI job", env)
     finally:

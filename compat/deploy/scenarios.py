@@ -126,7 +126,7 @@ def stop_primary(group: Deployment) -> None:
 
 
 def restore_group(group: Deployment) -> None:
-    """Back the group up, erase its data, and restore it as docs/deploy.md says."""
+    """Back the group up, erase its data, and restore it as docs/reference/deployments.md says."""
     primary, first = stable_primary(group), group.nodes[0]
     primary.call("SET", "state", "saved")
     first.run("sh", "-ec", documented("backup"))

@@ -25,7 +25,8 @@ EXPECTED_FAILURES = {
 }
 """The figures that may exceed their limits, by case."""
 
-_ADVISED_BUFFER = "--client-output-buffer-limit", "replica 2gb 0 0"  # as in docs/features.md
+# docs/reference/differences.md advises this limit.
+_ADVISED_BUFFER = "--client-output-buffer-limit", "replica 2gb 0 0"
 
 
 # Any load on each kind of deployment

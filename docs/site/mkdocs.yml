@@ -53,14 +53,13 @@ nav:
   - How to run a group:
       - up.md
       - containers.md
-      - production.md
+      - one-server.md
       - tools.md
       - backup.md
       - restart.md
-      - monitoring.md
       - caching.md
       - Try the example shop: repository/examples/shop/README.md
-      - deploy.md
+      - install.md
       - migrate.md
   - How to test a program:
       - switch.md
@@ -97,7 +96,7 @@ nav:
       - Inside Raft: repository/pyredis/raft/README.md
       - Security and the threat model: repository/SECURITY.md
   - Reference:
-      - features.md
+      - reference/differences.md
       - defaults.md
       - reference/commands.md
       - reference/command-matrix.md
@@ -107,7 +106,9 @@ nav:
       - reference/command-line.md
       - api.md
       - Scenario language: repository/pyredis/lab/README.md
-      - platforms.md
+      - reference/platforms.md
+      - reference/tools.md
+      - reference/deployments.md
       - limits.md
       - stability.md
   - The project:

@@ -1,6 +1,6 @@
 """Where the code of Redis 8.8 has a bug, pyredis does what Redis documents.
 
-``docs/features.md`` lists these differences.
+``docs/reference/differences.md`` lists these differences.
 """
 
 from collections import Counter

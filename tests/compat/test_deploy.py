@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from compat.deploy.checks import PAGES
 from compat.deploy.defects import DEFECTS
 from pyredis.base.version import VERSION
 from tests.support import ROOT
@@ -15,10 +16,10 @@ DEPLOY = ROOT / "deploy"
 FILES = [path for path in DEPLOY.rglob("*") if path.is_file() and path.parent.name != "tls"]
 
 
-@pytest.mark.parametrize("page", ["deploy.md", "containers.md"])
+@pytest.mark.parametrize("page", PAGES)
 def test_every_documented_block_is_used_by_a_check(page: str) -> None:
     checks = "".join(path.read_text() for path in (ROOT / "compat/deploy").glob("*.py"))
-    for opening in re.findall(r"(?m)^```(.+)$", (ROOT / "docs" / page).read_text()):
+    for opening in re.findall(r"(?m)^```(.+)$", (ROOT / page).read_text()):
         assert opening.startswith(('sh title="', 'yaml title="'))
         assert opening.partition("=")[2] in checks
 
@@ -29,5 +30,5 @@ def test_every_defect_changes_its_file() -> None:
 
 
 def test_images_have_the_current_version() -> None:
-    text = "".join(path.read_text() for path in [*FILES, ROOT / "docs/containers.md"])
+    text = "".join(path.read_text() for path in [*FILES, *(ROOT / page for page in PAGES)])
     assert set(re.findall(r"(?:pyredis:|newTag: )(\d[\d.]+)", text)) == {VERSION}

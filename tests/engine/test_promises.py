@@ -7,7 +7,7 @@ see a check that is deferred to the end of the batch. The promises, and where th
     type and policy, in any database, and also if the limit is new, unless a cycle runs out of time.
  2. A transaction, a script and the retry of a blocked command each count as one command.
  3. Resident memory follows.
- 4. Subscriptions and functions count, and are refused (docs/features.md).
+ 4. Subscriptions and functions count, and are refused (docs/reference/differences.md).
  5. Values are packed before a write is refused, and unless hot before an eviction (packing.py).
  6. No command changes the access time or frequency of a key that it does not use (access.py).
  7. Observing a key is no access, nor is a read under CLIENT NO-TOUCH or an LRM policy.

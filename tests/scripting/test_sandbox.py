@@ -312,7 +312,7 @@ def test_deprecated_api_stays_inside_the_sandbox(monkeypatch: pytest.MonkeyPatch
 
 
 def test_a_tail_call_uses_the_stack_unlike_in_redis(client: EngineClient) -> None:
-    """docs/features.md lists this difference."""
+    """docs/reference/differences.md lists this difference."""
     script = "local function f(n) if n == 0 then return 1 end return f(n - 1) end return f(%d)"
     assert client("EVAL", script % 16_000, 0) == 1
     assert b"stack overflow" in client("EVAL", script % 17_000, 0)

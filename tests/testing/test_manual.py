@@ -62,7 +62,7 @@ def test_example_of_a_framework(run_pytest: RunPytest, framework: str, tmp_path:
 def test_the_declaration_of_a_dependency_names_the_project_and_its_extras() -> None:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
     (block,) = re.findall(
-        r"(?ms)^```toml\n(.*?)^```", (ROOT / "docs/platforms.md").read_text("utf-8")
+        r"(?ms)^```toml\n(.*?)^```", (ROOT / "docs/install.md").read_text("utf-8")
     )
     declared = tomllib.loads(block)
     for line in (declared["project"]["dependencies"][0], declared["dependency-groups"]["test"][0]):

@@ -82,7 +82,7 @@ def check_that_no_user_lacked_a_right(capsys: Capture, *names: str) -> None:
 @pytest.mark.needs("prometheus", "haproxy", "node", "npm")
 @pytest.mark.timeout(300)
 def test_sentinel_group(start: Start, node_project: Path, capsys: Capture) -> None:
-    blocks = dict(code_blocks((ROOT / "docs/production.md").read_text()))
+    blocks = dict(code_blocks((ROOT / "docs/up.md").read_text()))
     make, kill, logs = map(shlex.split, blocks["sh"].splitlines())
     arguments = make[2].removeprefix("ARGS=").removesuffix(" -d").split()
     group = start(*arguments, "--down-after", "3s")

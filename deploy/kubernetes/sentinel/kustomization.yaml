@@ -1,4 +1,4 @@
-# A Sentinel group with TLS. It needs the secrets pyredis and pyredis-tls; see docs/deploy.md.
+# A Sentinel group with TLS. It needs the secrets pyredis and pyredis-tls; see docs/containers.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

@@ -31,7 +31,7 @@ spec:
   # In order, pod 0 could wait forever for a pod that is not started before pod 0 is ready.
   podManagementPolicy: Parallel
   # The others get time to notice a restarted pod before an update stops the next one.
-  # Kubernetes before 1.35 may ignore this with Parallel; see docs/deploy.md.
+  # Kubernetes before 1.35 may ignore this with Parallel; see docs/reference/deployments.md.
   minReadySeconds: 15
   selector:
     matchLabels: {app: sentinel}

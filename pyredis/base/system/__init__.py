@@ -21,7 +21,7 @@ unless its docstring names a condition. This package imports nothing else of pyr
 - ``linux.py``: tuning that only Linux offers, and that does nothing elsewhere
 - ``win32.py``: the Windows API calls that the modules above use; private to this package
 
-docs/platforms.md describes the differences that a user can see.
+docs/reference/platforms.md describes the differences that a user can see.
 """
 
 import os

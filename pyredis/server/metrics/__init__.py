@@ -1,4 +1,4 @@
-"""Prometheus metrics on an optional HTTP port (``metrics-port``; see docs/monitoring.md).
+"""Prometheus metrics on an optional HTTP port (``metrics-port``; see docs/tools.md).
 
     samples.py     the values that a scrape returns
     info.py        samples from INFO, under the names that redis_exporter gives them
