@@ -12,6 +12,7 @@ from tests.support.disks import safe_bytes
 from tests.support.lines import encode
 from tests.support.simlog import FOLDER, SET_A, again, info, put, rewrite
 from tests.support.simserver import SimServer
+from tests.support.steps import at_most_lines, lines_of
 
 
 def test_failing_commands_are_logged() -> None:
@@ -285,3 +286,32 @@ def test_an_expired_key_of_the_base_is_kept_for_the_commands_after_it() -> None:
     server("PERSIST", "a")
     server.clock.advance(2000)
     assert again(server)("GET", "a") == b"1"
+
+
+# Cost
+
+
+@pytest.mark.parametrize(
+    "unit",
+    [
+        encode("MULTI", "INCR n", "SET a 1", "EXEC"),
+        encode("XGROUP CREATE s g $ MKSTREAM", "XGROUP DESTROY s g"),
+        SET_A + b"#TS:1\r\n",
+        SET_A + encode_command((b"SET", b"b", b"two\r\nlines")),
+    ],
+    ids=["transactions", "subcommands", "annotations", "line breaks"],
+)
+def test_a_replay_costs_about_the_same_for_each_byte(unit: bytes) -> None:
+    size = 40_000
+    start = lines_of(lambda: load_parts(SET_A))
+    plain = lines_of(lambda: load_parts(SET_A * (size // len(SET_A)))) - start
+    with at_most_lines(start + 5 * plain):
+        load_parts(unit * (size // len(unit)))
+
+
+@pytest.mark.parametrize("refused", ["MULTI", "WATCH a"])
+def test_a_torn_transaction_is_cut_off_with_the_commands_that_it_refused(refused: str) -> None:
+    complete = encode("WATCH a", "MULTI", "INCR n", "EXEC") * 20
+    server = load_parts(complete + encode("MULTI", "INCR n", refused, "INCR n"))
+    assert server.disk.files()[FOLDER + "i1"] == complete
+    assert server("GET", "n") == b"20"
