@@ -7,10 +7,11 @@ import pytest
 
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
+from pyredis.engine.budget import TIME_SLICE_NS
 from pyredis.engine.engine import Engine
 from pyredis.node.node import DataNode
 from pyredis.protocol.resp import encode_command
-from tests.support import EngineClient, PyredisProcess, to_argv
+from tests.support import EngineClient, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock
 
 
@@ -146,3 +147,19 @@ def test_half_closed_client_receives_all_replies(node: PyredisProcess) -> None:
         client.socket.sendall(pipeline(*["DEBUG SLEEP 0.011"] * 4))
         client.socket.shutdown(socket.SHUT_WR)
         assert [client.read() for _ in range(4)] == [b"OK"] * 4
+
+
+def test_a_burst_of_messages_reaches_many_subscribers_in_few_batches() -> None:
+    """Each message takes a whole time slice here, and each batch ends with a send to everybody."""
+    client = new_client()
+    for _ in range(2000):
+        client.another()("SUBSCRIBE", "news")
+    client("PUBLISH", "news", "first")
+    client.engine.clock_ns = lambda: client.session.requests * TIME_SLICE_NS
+    client.engine.feed(client.session, pipeline(*["PUBLISH news text"] * 60))
+    batches = 0
+    while client.session.is_preempted:
+        client.take()
+        client.tick()
+        batches += bool(client.session.out)
+    assert 2 < batches < 12

@@ -5,6 +5,7 @@ import pytest
 from pyredis.engine.limits import check_output
 from tests.support import EngineClient, new_client
 from tests.support.lines import connect, pipeline, run
+from tests.support.steps import at_most_lines
 
 LIMIT = "pubsub 0 1000 10"
 
@@ -130,3 +131,22 @@ def test_a_message_that_a_client_publishes_to_itself_counts_toward_its_limit() -
     run(client, "HELLO 3", "SUBSCRIBE c")
     client.send("PUBLISH", "c", "x" * 200)
     assert client.engine.take_closing() == [client.session]
+
+
+@pytest.mark.parametrize("size", [10, 200, 2000])
+def test_a_burst_of_messages_exceeds_the_hard_limit_by_at_most_8_kb(size: int) -> None:
+    client = new_client(client_output_buffer_limit="pubsub 20000 0 0")
+    listener = client.another()
+    listener("SUBSCRIBE", "news")
+    while not listener.session.closing:
+        assert listener.session.output_bytes() <= 20_000 + 8192
+        client.engine.pubsub.publish(b"news", b"x" * size)
+
+
+def test_a_message_of_a_burst_costs_each_subscriber_a_few_lines() -> None:
+    client = new_client()
+    for _ in range(50):
+        client.another()("SUBSCRIBE", "news")
+    with at_most_lines(50 * 100 * 13):
+        for _ in range(100):
+            client.engine.pubsub.publish(b"news", b"text")
