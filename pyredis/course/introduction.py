@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.course.captions import MomentError, Position, advance, parse_moment
 from pyredis.course.frames import frame_at, parse_checks, why_untrue
+from pyredis.lab.glossary import marked_terms, without_marks
 from pyredis.lab.story.queries import length_us
 
 if TYPE_CHECKING:
@@ -31,24 +32,27 @@ class _Scene(NamedTuple):
 
 _SCENES: Final = (
     _Scene(
-        "Here are a client, w1, and a server, n1, which keeps data in memory.",
+        "Here are a [client](term:client), w1, and a server, n1, which keeps data in memory.",
         moment="at 0ms",
         nodes="w1 n1",
     ),
     _Scene(
-        "w1 sends ten writes a second, and n1 stores each and acknowledges it with a reply.",
+        "w1 sends ten [writes](term:write) a second, and n1 stores each and "
+        "[acknowledges](term:acknowledged) it with a reply.",
         moment="at 2500ms",
         checks="w1.server == n1; w1.waits == no",
         parts="streams",
     ),
     _Scene(
-        "n1 is the primary: it sends each write on to two replicas, which keep copies.",
+        "n1 is the [primary](term:primary): it sends each write on to two "
+        "[replicas](term:replica), which keep copies.",
         moment="at 3200ms",
         checks="n1.role == primary; {n2,n3}.primary == n1",
         nodes="n2 n3",
     ),
     _Scene(
-        "Three Sentinels hold no data; they only keep asking the servers if they are alive.",
+        "Three [Sentinels](term:sentinel) hold no data; they only keep asking the servers "
+        "if they are alive.",
         moment="at 4000ms",
         nodes="s1 s2 s3",
     ),
@@ -64,36 +68,40 @@ _SCENES: Final = (
         parts="timers",
     ),
     _Scene(
-        "Time is up for s3, which marks n1 SDOWN: down in its own opinion, which may be wrong.",
+        "Time is up for s3, which marks n1 [SDOWN](term:sdown): down in its own opinion, "
+        "which may be wrong.",
         moment="on decision MarkedSdown member=n1",
         checks="s3.suspects == n1; {s1,s2}.suspects == none",
         parts="votes",
     ),
     _Scene(
         "So the Sentinels compare opinions, and act only if enough of them agree: that number is "
-        "the quorum, here 2.",
+        "the [quorum](term:quorum), here 2.",
         moment="at 6050ms",
         checks="{s1,s2,s3}.failed == none",
     ),
     _Scene(
-        "s2 counts two opinions, so it marks n1 ODOWN: down by agreement.",
+        "s2 counts two opinions, so it marks n1 [ODOWN](term:odown): down by agreement.",
         moment="on decision MarkedOdown",
         checks="s2.failed == n1; s2.reports.count == 2; s2.reports.needed == 2",
     ),
     _Scene(
-        "Only one Sentinel may choose the next primary, so s2 becomes a candidate in an election,"
-        " whose number is called the epoch.",
+        "Only one Sentinel may choose the next primary, so s2 becomes a "
+        "[candidate](term:candidate) in an election,"
+        " whose number is called the [epoch](term:epoch).",
         moment="on decision ElectionStarted",
         checks="s2.ballot.epoch == 1",
         parts="epochs",
     ),
     _Scene(
-        "Each Sentinel has one vote in an epoch, so at most one candidate can get a majority.",
+        "Each Sentinel has one vote in an epoch, so at most one candidate can get a "
+        "[majority](term:majority).",
         moment="at 6150ms",
         checks="{s1,s2,s3}.vote == s2",
     ),
     _Scene(
-        "s2 has a majority of the votes, which makes it the leader of epoch 1.",
+        "s2 has a majority of the votes, which makes it the "
+        "[leader](term:leader-of-a-failover) of epoch 1.",
         moment="on decision Elected",
         checks="s2.epoch == 1; {s1,s2,s3}.vote == s2",
     ),
@@ -115,14 +123,16 @@ _SCENES: Final = (
         checks="w1.server == n3; w1.waits == no",
     ),
     _Scene(
-        "No acknowledged write was lost, because n3 had a copy of all blue cells before n1 crashed."
+        "No [acknowledged](term:acknowledged) write was lost, because n3 had a copy of "
+        "all blue cells before n1 crashed."
     ),
     _Scene(
         "That was not certain: a primary acknowledges a write before the replicas have it, so a "
         "crash can lose the last ones."
     ),
     _Scene(
-        "n1 is back, and the Sentinels have made it a replica. All this is called a failover.",
+        "n1 is back, and the Sentinels have made it a replica. All this is called a "
+        "[failover](term:failover).",
         moment="at 27000ms",
         checks="n1.role == replica; n1.primary == n3",
     ),
@@ -145,7 +155,8 @@ def add_introduction(story: Story) -> None:
                 "event": position.event["id"] if position.event else None,
                 "nodes": scene.nodes.split(),
                 "parts": scene.parts.split(),
-                "text": scene.text,
+                "text": without_marks(scene.text),
+                "terms": marked_terms(scene.text),
             }
         )
 

@@ -83,7 +83,7 @@ def test_the_page_adds_one_idea_at_a_time(show: Open, size: tuple[int, int]) -> 
         assert box["y"] + box["height"] <= size[1]
         page.keyboard.press("ArrowRight")
     page.locator(".stage .term", has_text="Sentinel").first.hover()
-    assert "watchdog" in page.locator("[role=tooltip]").inner_text()
+    assert "holds no data" in page.locator("[role=tooltip]").inner_text()
     page.get_by_role("button", name="Why?").click()
     assert page.locator(".inspector .lead").is_visible()
 

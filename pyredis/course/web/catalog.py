@@ -15,6 +15,7 @@ from pyredis.course.captions import Caption
 from pyredis.course.document import Block, Document, Prediction, Reference
 from pyredis.course.exercises.library import all_exercises
 from pyredis.course.library import Kind, find_code, installed, repository_path
+from pyredis.lab.glossary import SCHEME
 from pyredis.lab.web.api import Json
 
 Tree = list[Any]
@@ -146,6 +147,8 @@ class _Converter:
                 return [["code", {}, [node.content]]]
             case "link" if _LINK.match(target := str(node.attrs["href"])):
                 return [["a", {"href": target}, self._tree(node)]]
+            case "link" if target.startswith(SCHEME):
+                return [["term", {"anchor": target.removeprefix(SCHEME)}, self._tree(node)]]
             case "inline" | "link" | "image":  # the page loads no images, so their text remains
                 return self._tree(node)
         return [[node.tag, {}, self._tree(node)]]

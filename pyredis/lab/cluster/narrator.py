@@ -44,14 +44,15 @@ _PACKET_NAMES: Final = (
 
 _SENTENCES: Final = {
     "MarkedPfail": Sentence(
-        "suspected {node_id} (PFAIL): "
-        "silent for {silence_ms:ms}, node timeout {node_timeout_ms:ms}",
+        "suspected {node_id} ([PFAIL](term:pfail)): "
+        "silent for {silence_ms:ms}, [node timeout](term:node-timeout) {node_timeout_ms:ms}",
         is_major=True,
         ends="detect",
         about="node_id",
     ),
     "MarkedFail": Sentence(
-        "marked {node_id} as failed (FAIL): {reports} reports, {needed} needed",
+        "marked {node_id} as failed ([FAIL](term:fail)): {reports} "
+        "[reports](term:report), {needed} needed",
         is_major=True,
         ends="agree",
         about="node_id",
@@ -65,11 +66,13 @@ _SENTENCES: Final = {
     ),
     "ElectionScheduled": Sentence("scheduled an election in {delay_ms:ms} (rank {rank})"),
     "ElectionStarted": Sentence(
-        "started an election in epoch {epoch} to replace {primary_id} (votes needed: {needed})"
+        "started an [election](term:election) in epoch {epoch} to replace {primary_id} "
+        "(votes needed: {needed})"
     ),
     "VoteReceived": Sentence("got the vote of {voter_id}: {votes} of {needed} in epoch {epoch}"),
     "ElectionWon": Sentence(
-        "won the election in epoch {epoch} with the votes of {voter_ids:list}, "
+        "won the [election](term:election) in [epoch](term:epoch) {epoch} with the votes "
+        "of {voter_ids:list}, "
         "and replaced {primary_id}",
         is_major=True,
         ends="elect",
@@ -79,10 +82,13 @@ _SENTENCES: Final = {
     "VoteGranted": Sentence("voted for {candidate_id} in epoch {epoch}"),
     "VoteRefused": Sentence("refused to vote for {candidate_id} in epoch {epoch}: {reason:words}"),
     "ClaimWon": Sentence(
-        "assigned {slots:slots} to {claimant_id} (config epoch {config_epoch}): {reason:words}"
+        "assigned {slots:slots} to {claimant_id} ([config epoch](term:config-epoch) "
+        "{config_epoch}): {reason:words}"
     ),
-    "ClaimLost": Sentence("rejected the claim of {claimant_id} to {slots:slots}: {reason:words}"),
-    "SlotImported": Sentence("finished importing slot {slot} from {source_id}"),
+    "ClaimLost": Sentence(
+        "rejected the [claim](term:claim) of {claimant_id} to {slots:slots}: {reason:words}"
+    ),
+    "SlotImported": Sentence("finished [importing](term:importing) slot {slot} from {source_id}"),
     "SlotsReclaimed": Sentence("took {slots:slots} back, which {node_id} does not claim"),
     "ClaimWithdrawn": Sentence(
         "left {slots:slots} to {owner_id}, since nobody had heard its own claim", is_major=True
@@ -164,33 +170,12 @@ _REFUSALS: Final[dict[DownReason | None, str]] = {
     DownReason.FAILED_OWNER: "refused clients, since a primary with slots was flagged FAIL",
 }
 
-_TERMS: Final = {
-    "slot": "One of 16,384 parts into which the keys are divided. Each belongs to one primary.",
-    "PFAIL": "Possibly failed: this node has had no answer from the other for the node timeout.",
-    "FAIL": "A majority of the primaries have reported that this node does not answer.",
-    "node timeout": "How long a node may be silent before another one suspects it.",
-    "report": "One primary's word that it has had no answer from a node.",
-    "election delay": "A replica waits before it asks for votes; the less data it has, the longer.",
-    "config epoch": "The epoch in which a primary got its slots. Of two claims, the higher wins.",
-    "migrating": "This node is moving the keys of a slot to another node.",
-    "importing": "This node is receiving the keys of a slot from another node.",
-    "handoff": "The end of an atomic move: the source pauses writes until the target's claim.",
-    "hidden": "The node has these keys, but serves them to no client: the slot is not its own.",
-    "writes paused": "The node answers reads. Writes get no reply until the pause ends.",
-    "claimed": "The node has declared itself the owner of a slot, with a new config epoch.",
-    "refuses": "The node answers CLUSTERDOWN, because in its view not all slots are served.",
-    "MOVED": "A reply: another node owns this slot. Ask that node from now on.",
-    "ASK": "A reply: this key has already moved. Ask the other node, this once.",
-    "CLUSTERDOWN": "An error reply: in this node's view, not all slots are served.",
-}
-
 
 class ClusterNarrator(Narrator):
     """The narrator of clusters."""
 
     sentences = _SENTENCES
     requirements = _REQUIREMENTS
-    terms = _TERMS
     flags = ("PFAIL", "FAIL")
 
     def node_id(self, node: Node) -> str:

@@ -41,28 +41,35 @@ _FRAMING: Final = (b"SELECT", b"MULTI", b"EXEC")
 
 _SENTENCES: Final = {
     "LeaderMissed": Sentence(
-        "had not heard its leader {leader} for {silence_ms:ms}",
+        "had not heard its [leader](term:leader-of-raft) {leader} for {silence_ms:ms}",
         is_major=True,
         ends="detect",
         about="leader",
     ),
     "PreVoteStarted": Sentence("asked whether it could win term {term}"),
     "PreVoteRefused": Sentence("would not vote for {candidate}: {why}"),
-    "ElectionStarted": Sentence("became a candidate in term {term}", is_major=True, ends="agree"),
+    "ElectionStarted": Sentence(
+        "became a [candidate](term:candidate) in [term](term:term) {term}",
+        is_major=True,
+        ends="agree",
+    ),
     "VoteGranted": Sentence("voted for {candidate} in term {term}"),
     "VoteRefused": Sentence("refused to vote for {candidate} in term {term}: {why}"),
     "Elected": Sentence(
-        "became the leader of term {term}, with the votes of {voters:list}",
+        "became the [leader](term:leader-of-raft) of [term](term:term) {term}, with the "
+        "votes of {voters:list}",
         is_major=True,
         ends="elect",
         promotes="self",
     ),
     "LeaderAccepted": Sentence("began to follow {leader} in term {term}"),
-    "SteppedDown": Sentence("stopped leading term {term}: {why}", is_major=True),
+    "SteppedDown": Sentence("stopped leading [term](term:term) {term}: {why}", is_major=True),
     "EntriesRefused": Sentence("refused the entries of {leader} from {first_index} on: {why}"),
-    "EntriesDiscarded": Sentence("discarded its log from entry {first_index} on", is_major=True),
+    "EntriesDiscarded": Sentence(
+        "discarded its [log](term:log) from [entry](term:entry) {first_index} on", is_major=True
+    ),
     "SnapshotInstalled": Sentence(
-        "installed a snapshot of the entries up to {index}", is_major=True
+        "installed a [snapshot](term:snapshot) of the entries up to {index}", is_major=True
     ),
     "TransferAbandoned": Sentence(
         "stayed the leader, as no follower had taken over", is_major=True
@@ -115,31 +122,6 @@ _REQUIREMENTS: Final = (
     ),
 )
 
-_HELD: Final = "The leader has run the command, but the reply waits until a majority has answered."
-_TERMS: Final = {
-    "leader": "The one member that takes commands. It copies each write to the followers' logs.",
-    "follower": "A member that stores the leader's entries, and votes in elections.",
-    "candidate": "A member that has heard no leader for too long, and asks for votes.",
-    "term": "The number of an election, and of the time for which its winner leads. Each term has "
-    "at most one leader, and a higher term always wins.",
-    "vote": "Each member supports at most one candidate in a term, and remembers that on disk.",
-    "pre-vote": "Before it starts a term, a member asks whether a majority would vote for it.",
-    "log": "The numbered list of all writes. Each cell is an entry, colored by the term of the "
-    "leader that made it.",
-    "commit": "An entry is committed once the leader that created it has stored it on a majority; "
-    "earlier entries are committed with it. Every later leader has them too. A hollow cell is an "
-    "entry that this member does not know to be committed.",
-    "reply held": _HELD,
-    "replies held": _HELD,
-    "discarded": "These entries were never committed, and a later leader has replaced them. No "
-    "client was told that they had succeeded.",
-    "entry": "One place in the log, with the writes that a leader has put there, and its term.",
-    "recovering": "The member has no files, and must ask the others whether the group is new.",
-    "snapshot": "A file with all data after one entry. It replaces the log up to that entry.",
-    "election timer": "Each message of the leader winds it up again, to a random length. If it "
-    "runs out, the member seeks to become the leader.",
-}
-
 
 class RaftNarrator(Narrator):
     """The narrator of Raft groups."""
@@ -147,7 +129,6 @@ class RaftNarrator(Narrator):
     sentences = _SENTENCES
     reasons = {each.name: each.value for each in (*Refusal, *StepDown)}  # noqa: RUF012
     requirements = _REQUIREMENTS
-    terms = _TERMS
     has_streams = False
     sample_us = 0  # A log changes with each message.
 

@@ -41,6 +41,7 @@ class Sentence(NamedTuple):
 
     The template has no subject, and ``story/decisions.py`` defines its format specs. In its place
     can stand a function that gets the decision's fields, and returns the template.
+    ``lab/glossary.py`` defines how it marks a term.
     """
 
     template: str | Callable[[Mapping[str, Any]], str]
@@ -126,8 +127,6 @@ class Narrator:
     """The ``{why}`` of a sentence, by the name of the decision's ``reason``."""
     requirements: tuple[Requirement, ...] = ()
     """The conditions of a failover, in the order in which the rules check them."""
-    terms: ClassVar[Mapping[str, str]] = {}
-    """Definitions of the protocol's words, which a page shows wherever such a word stands."""
     flags: tuple[str, str] = ("suspected", "failed")
     """The protocol's words for the keys ``suspects`` and ``failed`` of a state."""
     has_streams = True

@@ -43,8 +43,9 @@ _SENTENCES: Final = {
     "GroupReset": Sentence("forgot the replicas and Sentinels of {group}"),
     "ReplicaAdded": Sentence("listed {replica} as a replica"),
     "MarkedSdown": Sentence(
-        "marked {member} as down (SDOWN): {reason:words} "
-        "({ping_error:symptom} for {silence_ms:ms}, down-after {down_after_ms:ms})",
+        "marked {member} as down ([SDOWN](term:sdown)): {reason:words} "
+        "({ping_error:symptom} for {silence_ms:ms}, [down-after](term:down-after) "
+        "{down_after_ms:ms})",
         is_major=True,
         ends="detect",
         about="member",
@@ -53,7 +54,8 @@ _SENTENCES: Final = {
         "saw {member} answer again, after {down_ms:ms} of SDOWN", about="member"
     ),
     "MarkedOdown": Sentence(
-        "reached the quorum of {quorum} for {group} (ODOWN), counting {agreeing:list}",
+        "reached the [quorum](term:quorum) of {quorum} for {group} ([ODOWN](term:odown)), "
+        "counting {agreeing:list}",
         is_major=True,
         ends="agree",
     ),
@@ -61,34 +63,38 @@ _SENTENCES: Final = {
         "cleared ODOWN: the quorum of {quorum} no longer sees the primary down"
     ),
     "TiltEntered": Sentence(
-        "entered TILT mode after a {reason:words} of {gap_ms:ms}, and suspended failure detection",
+        "entered [TILT](term:tilt) mode after a {reason:words} of {gap_ms:ms}, and "
+        "suspended failure detection",
         is_major=True,
     ),
     "TiltExited": Sentence("left TILT mode", is_major=True),
-    "EpochAdvanced": Sentence("advanced to epoch {epoch}"),
+    "EpochAdvanced": Sentence("advanced to [epoch](term:epoch) {epoch}"),
     "ElectionStarted": Sentence(
-        "started an election in epoch {epoch} to replace {primary}, "
+        "started an [election](term:election) in [epoch](term:epoch) {epoch} to replace {primary}, "
         "needing {needed} of {voters} votes"
     ),
-    "VoteGranted": Sentence("voted for {candidate} in epoch {epoch}"),
+    "VoteGranted": Sentence("voted for {candidate} in [epoch](term:epoch) {epoch}"),
     "VoteRefused": Sentence("refused to vote for {candidate} in epoch {epoch}: {reason:words}"),
     "VoteReceived": Sentence(
         "learned that {voter} voted for {vote[leader]} in epoch {vote[epoch]}"
     ),
     "Elected": Sentence(
-        "became the leader for {group} in epoch {epoch}", is_major=True, ends="elect"
+        "became the [leader](term:leader-of-a-failover) for {group} in [epoch](term:epoch) {epoch}",
+        is_major=True,
+        ends="elect",
     ),
     "ElectionLost": Sentence(
-        "lost the election in epoch {epoch} (votes needed: {tally[needed]})", is_major=True
+        "lost the [election](term:election) in epoch {epoch} (votes needed: {tally[needed]})",
+        is_major=True,
     ),
     "ReplicaIneligible": Sentence("excluded {replica} from the selection: {reason:words}"),
     "ReplicaSelected": Sentence("selected {replica} to replace {primary}", is_major=True),
     "FailoverStateChanged": Sentence("set the failover state to {new:lower} ({transition:words})"),
     "FailoverAborted": Sentence(
-        "aborted the failover of epoch {epoch}: {reason:words}", is_major=True
+        "aborted the [failover](term:failover) of epoch {epoch}: {reason:words}", is_major=True
     ),
     "ReplicaPromoted": Sentence(
-        "confirmed the promotion of {replica} in epoch {epoch}",
+        "confirmed the promotion of {replica} in [epoch](term:epoch) {epoch}",
         is_major=True,
         ends="promote",
         promotes="replica",
@@ -154,36 +160,12 @@ _REQUIREMENTS: Final = (
     ),
 )
 
-_TERMS: Final = {
-    "Sentinel": "A watchdog process. It holds no data, replaces a primary that has failed, and "
-    "tells clients which server is the primary.",
-    "SDOWN": "Subjectively down: one Sentinel has had no answer for the time down-after. It may "
-    "be wrong, so it asks the others.",
-    "ODOWN": "Objectively down: a quorum of Sentinels see the primary as down. Only then may an "
-    "election begin.",
-    "quorum": "How many Sentinels must see the primary as down before any of them acts.",
-    "down-after": "How long a server may be silent before a Sentinel suspects it.",
-    "report": "One Sentinel's word that it sees the primary as down.",
-    "tick": "A Sentinel applies its rules about ten times a second. Until the next tick, it only "
-    "stores the reports and the votes that arrive.",
-    "candidate": "A Sentinel that asks the others for their votes, to lead a failover.",
-    "leader": "The one Sentinel that may promote a replica. It has the votes of a majority.",
-    "config epoch": "The epoch in which this primary was chosen. If two Sentinels name different "
-    "primaries, the higher config epoch wins.",
-    "TILT": "A Sentinel that notices a stall or a jump of its clock distrusts its own timeouts, "
-    "and only watches for 30 seconds.",
-    "next attempt": "After a Sentinel has voted, it starts no election for twice the setting "
-    "failover-timeout, so that the winner has time to finish.",
-    "priority": "Sentinel prefers the replica with the lowest number, but never one with 0.",
-}
-
 
 class SentinelNarrator(Narrator):
     """The narrator of groups that Sentinels monitor."""
 
     sentences = _SENTENCES
     requirements = _REQUIREMENTS
-    terms = _TERMS
     flags = ("SDOWN", "ODOWN")
 
     def node_id(self, node: Node) -> str:

@@ -100,7 +100,6 @@ class StoryBuilder:
             "losses": [],
             "unavailable": [],
             "flags": list(self._narrator.flags),
-            "terms": dict(self._narrator.terms),
             "conditions": conditions,
             "sources": sources | self._sources,
         }
@@ -137,6 +136,7 @@ class StoryBuilder:
             major=sentence.is_major and not repeats_election_won,
             rule=record["rule"],
             numbers=numbers,
+            terms=record.get("terms", {}),
             file="",
             line=0,
             **roles_of(sentence, name, numbers),

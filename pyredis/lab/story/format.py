@@ -104,6 +104,7 @@ class Event(TypedDict):
     reply: NotRequired[str]  # to a step's command; OK is recorded only if that has a label
     rule: NotRequired[str]  # a decision's class name, such as "VoteGranted"
     numbers: NotRequired[dict[str, Any]]  # the decision's fields
+    terms: NotRequired[dict[str, str]]  # anchors in the glossary, by the marked words of ``text``
     phase: NotRequired[PhaseName]  # the phase of an outage that a decision ends
     subject: NotRequired[str]  # the node that it suspects, clears or replaces
     incidental: NotRequired[bool]  # it suspects a replica or a Sentinel, so no failover follows
@@ -384,6 +385,7 @@ class Scene(TypedDict):
     nodes: list[str]  # those that appear on the stage
     parts: list[str]  # the parts of the picture that appear, as in a scenario's ``view``
     text: str
+    terms: dict[str, str]  # as in an event
 
 
 class Story(TypedDict):
@@ -413,7 +415,6 @@ class Story(TypedDict):
     losses: list[Loss]
     unavailable: list[Unavailable]
     flags: list[str]  # the protocol's words for ``suspects`` and ``failed``
-    terms: dict[str, str]  # the definitions of its words
     conditions: list[Condition]  # in the order of the checks
     sources: dict[str, Source]  # by "file:function"
     unmeasured: NotRequired[bool]  # the clients are a student's: outages and losses are unknown

@@ -14,6 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from string import Template
 
+from pyredis.lab.glossary import definitions
 from pyredis.lab.history.picture import Picture
 from pyredis.lab.story.format import Story, StoryError
 
@@ -31,7 +32,9 @@ def app_files(entry: str, title: str) -> dict[str, bytes]:
     paths = (path for path in _STATIC.rglob("*") if path.suffix in (".js", ".css"))
     files = {path.relative_to(_STATIC).as_posix(): path.read_bytes() for path in paths}
     page = Template(_read("app.html"))
-    index = page.substitute(policy=POLICY, title=html.escape(title), entry=entry)
+    index = page.substitute(
+        policy=POLICY, title=html.escape(title), entry=entry, glossary=_glossary()
+    )
     return {**files, "index.html": index.encode()}
 
 
@@ -61,8 +64,14 @@ def _page(title: str, data: object) -> str:
         title=html.escape(title),
         style=_read("viewer.css"),
         imports=json.dumps({"imports": _modules()}, indent=1),
+        glossary=_glossary(),
         stories=_pack(data),
     )
+
+
+def _glossary() -> str:
+    """Return the definitions as JSON that cannot end the element which contains it."""
+    return json.dumps(definitions()).replace("<", r"\u003c")
 
 
 def _read(name: str) -> str:

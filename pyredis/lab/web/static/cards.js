@@ -3,6 +3,7 @@
 // A card is { look, role, lines, corner?, tag?, isWrong?, timer?, lease?, keys?, target?, redirect? }. `look`
 // selects shape and color, and `target` is the other end of its arrow. `lines` are { text, short?,
 // alert?, timed?, marks?, isUrgent? } in order of importance;
+// A line's `terms`, `roleTerm` and `tagTerm` name the glossary's entries for a text (see terms.js).
 // `short` and `shortest` replace a text that is too long.
 // A line's `part` has the words by which a caption can mark it (see subjects.js). A marked line with
 // `pieces` is not shortened, but broken into these.
@@ -22,6 +23,11 @@ const line = (text, alert = false) => ({ text, alert });
 /** Return a line, if there is one, as a part of its card. */
 const named = (part, content) => content && { ...content, part };
 
+/** Return a line with the glossary's entries that explain it. */
+const defined = (terms, content) => ({ ...content, terms });
+
+const roleTermOf = (state) => (roleName(state) === "leader" ? "leader-of-raft" : roleName(state));
+
 /** Return the nodes that a node believes to be primaries. */
 function primariesOf({ primaries, groups, primary, server }) {
   return primaries ?? (groups ? Object.values(groups) : [primary ?? server]);
@@ -37,6 +43,7 @@ function suspicions(run, { suspects = [], failed = [], reports }) {
     names.length > 0 && {
       text: `${words(names.join(", "))} (${code})`,
       short: `${code} ${names.length > 2 ? `${names.length} nodes` : names.join(" ")}`,
+      terms: code.toLowerCase(),
       alert: true,
     };
   return [
@@ -45,6 +52,7 @@ function suspicions(run, { suspects = [], failed = [], reports }) {
       text: `${suspected} ${reports.about}: ${counted(reports.count, "report")}, needs ${reports.needed}`,
       short: `${suspected} ${reports.about}, needs ${reports.needed}`,
       shortest: suspected,
+      terms: `${suspected.toLowerCase()} report`,
       marks: { names: Array(reports.count).fill(""), needed: reports.needed },
       alert: true,
     },
@@ -73,6 +81,7 @@ function countLine(run, { role, phase, reports, ballot, failed = [] }) {
     (hasReports || hasVotes) && {
       text: `counts ${hasVotes ? "the votes " : ""}at its next ${occasion}`,
       short: `counts at next ${occasion}`,
+      terms: occasion,
       part: hasVotes ? "votes" : "suspicion",
       timed: true,
       isUrgent: true,
@@ -91,20 +100,22 @@ function activity(run, name, state, time) {
         text: `${votes} in epoch ${ballot.epoch}`,
         short: votes,
         shortest: shortestTally(ballot),
+        terms: "vote majority",
         marks: { names: ballot.voters, needed: ballot.needed },
       },
-    phase === "tilt" && named("status", line("TILT mode", true)),
+    phase === "tilt" && named("status", defined("tilt", line("TILT mode", true))),
     ...suspicions(run, state).map((each) => named("suspicion", each)),
     countLine(run, state),
     run.shows("votes") &&
       vote &&
       vote !== name &&
       epoch > 0 &&
-      named("votes", line(`last vote: ${vote}`)),
+      named("votes", defined("vote", line(`last vote: ${vote}`))),
     run.shows("timers") &&
       time < deadline?.at && {
         text: `timer: ${deadline.name}`,
         short: deadline.name,
+        terms: "timer",
         part: "timer",
         timed: true,
       },
@@ -116,6 +127,7 @@ function openSlots(verb, ranges = []) {
     ranges.length > 0 && {
       text: `${verb} ${namedSlots(ranges)}`,
       short: verb,
+      terms: `${verb} slot`,
       part: "slots",
       timed: true,
     }
@@ -126,7 +138,13 @@ function openSlots(verb, ranges = []) {
 function hiddenLine({ hidden_count: keys = null }) {
   if (keys === null) return undefined;
   const size = keys ? counted(keys, "key") : "empty";
-  return { text: `hidden copy: ${size}`, short: `hidden: ${size}`, part: "move", look: "strong" };
+  return {
+    text: `hidden copy: ${size}`,
+    short: `hidden: ${size}`,
+    terms: "hidden-copy",
+    part: "move",
+    look: "strong",
+  };
 }
 
 /** Return a line if a node has just claimed the slots of an atomic move, or deleted its copy. */
@@ -138,11 +156,11 @@ function moveEndLine(run, name, time) {
     const [first, last = first] = range.split("-").map(Number);
     return [first, last];
   });
-  const [text, short] =
+  const [text, short, terms] =
     event.rule === "SlotsTrimmed"
-      ? [`deleted its copy: ${counted(keys, "key")}`, "deleted its copy"]
-      : [`claimed ${namedSlots(ranges)}`, "claimed"];
-  return { text, short, part: "move", look: "strong" };
+      ? [`deleted its copy: ${counted(keys, "key")}`, "deleted its copy", "handoff"]
+      : [`claimed ${namedSlots(ranges)}`, "claimed", "claim"];
+  return { text, short, terms, part: "move", look: "strong" };
 }
 
 /** Return the words for a card whose data has just been lost, replaced or recovered, or undefined. */
@@ -160,6 +178,7 @@ const keptLine = (fates) =>
   fates.some(({ change }) => change === "kept") && {
     text: "old data is in kept/",
     short: "copy kept",
+    terms: "kept",
     timed: true,
   };
 
@@ -173,6 +192,7 @@ function remaining(lease, time) {
 
 const leaseLine = ({ left }) => ({
   text: `lease ${duration(left, 2)}`,
+  terms: "lease",
   part: "lease",
   timed: true,
 });
@@ -181,7 +201,14 @@ const leaseLine = ({ left }) => ({
 function unreachable(run, name, server, time) {
   const sides = run.sides(run.state("", time).blocked ?? []);
   const isApart = server && !sides.some((side) => side.includes(name) && side.includes(server));
-  return isApart && { text: `cut off from ${server}`, short: `${server} cut off`, alert: true };
+  return (
+    isApart && {
+      text: `cut off from ${server}`,
+      short: `${server} cut off`,
+      terms: "partition",
+      alert: true,
+    }
+  );
 }
 
 /** Return the card of a client whose operations are recorded, or undefined for any other client. */
@@ -206,6 +233,7 @@ function actorCard(run, name, state, time) {
   return {
     look: "client",
     role: "client",
+    roleTerm: "client",
     lines: [
       lease && leaseLine(lease),
       {
@@ -250,12 +278,14 @@ function clientCard(run, name, state, time) {
     part: "acked",
     text: `${count(done)} acknowledged`,
     short: counted(done, "write"),
+    terms: "acknowledged",
     look: "quiet",
   };
   const replicas = run.nodes.get(name).wait_replicas;
   const waits = replicas !== undefined && {
     text: `with WAIT ${replicas}`,
     short: `WAIT ${replicas}`,
+    terms: "wait",
     look: "strong",
   };
   const database = databaseLine(state);
@@ -270,11 +300,12 @@ function clientCard(run, name, state, time) {
   const waited = outage && duration(Math.min(time, outage.until) - outage.from);
   const tense = time > outage?.until ? "waited" : "waits"; // its work can end during an outage
   const status = outage
-    ? { text: `${tense} ${waited}`, short: tense, alert: true }
-    : { text: server ? `${verb} ${server}` : "idle", short: server };
+    ? { text: `${tense} ${waited}`, short: tense, terms: "outage", alert: true }
+    : { text: server ? `${verb} ${server}` : "idle", short: server, terms: "client" };
   return {
     look: "client",
     role: "client",
+    roleTerm: "client",
     lines: [
       named("status primary", status),
       isRefused && line(error.name, true),
@@ -331,6 +362,7 @@ export function consoleCard(run, actor, time, event, box) {
     lease: actor && lease,
     tag: actor && grant && (lease ? leaseLine(lease).text : "lease expired"),
     tagPart: "lease",
+    tagTerm: "lease",
     isWrong: !lease,
     lines: exchanges.flat(),
     target: (isRecent && !redirect) || (answer && !isPast(answer)) ? node : undefined,
@@ -340,11 +372,16 @@ export function consoleCard(run, actor, time, event, box) {
 
 function diskLine({ synced, snapshots, unsaved }) {
   if (synced === undefined) return undefined;
-  if (synced !== null) return line("AOF on");
+  if (synced !== null) return defined("aof", line("AOF on"));
   if (!snapshots) return { text: "saves nothing to disk", short: "no disk", timed: true };
   const short = `${count(unsaved)} unsaved`;
   return (
-    unsaved > 0 && { text: `${counted(unsaved, "change")} in no snapshot`, short, timed: true }
+    unsaved > 0 && {
+      text: `${counted(unsaved, "change")} in no snapshot`,
+      short,
+      terms: "snapshot",
+      timed: true,
+    }
   );
 }
 
@@ -353,26 +390,43 @@ function backlogLine(run, { primary, link, status, replid, offset }, time) {
   const source = primary && !(link && status === "up") ? run.state(primary, time) : {};
   const isTooOld = run.shows("backlog") && source.replid === replid && offset + 1 < source.backlog;
   const text = `what it needs has left the backlog of ${primary}`;
-  return isTooOld && { text, short: "beyond the backlog", part: "backlog", alert: true };
+  return (
+    isTooOld && {
+      text,
+      short: "beyond the backlog",
+      terms: "backlog",
+      part: "backlog",
+      alert: true,
+    }
+  );
 }
 
 function idLine({ streams, isPlain }, name, { replid }) {
   const isShown = replid && streams.has(name) && !isPlain;
   return (
-    isShown && { text: shortId(replid), part: "id", look: `id ${streams.color(name, replid)}` }
+    isShown && {
+      text: shortId(replid),
+      terms: "replication-id",
+      part: "id",
+      look: `id ${streams.color(name, replid)}`,
+    }
   );
 }
 
 function offsetLine(run, { offset }) {
   const isShown = offset > 0 && run.shows("streams") && !run.isPlain;
-  return isShown && { text: `offset ${count(offset)}`, part: "offset", look: "quiet" };
+  return (
+    isShown && { text: `offset ${count(offset)}`, terms: "offset", part: "offset", look: "quiet" }
+  );
 }
 
 /** Return a line with the time for which a primary's replicas still permit it to accept writes. */
 function writeLeaseLine({ lease }, time) {
   if (!lease) return undefined;
   const left = lease.at - time;
-  return left > 0 ? leaseLine({ left }) : named("lease", line("lease expired", true));
+  return left > 0
+    ? leaseLine({ left })
+    : named("lease", defined("lease", line("lease expired", true)));
 }
 
 function linkLine({ primary, link, syncing }) {
@@ -398,11 +452,13 @@ function dataCard(run, name, state, time) {
   return {
     look: role,
     role,
+    roleTerm: role,
     target: primary,
     broken: !(link || syncing) || run.state(primary, time).status === "down",
     isWrong: !!warning,
     tag: warning || (state.pauses_writes ? "writes paused" : fateTag(fates)),
     tagPart: !warning && state.pauses_writes ? "pause" : undefined,
+    tagTerm: rivals.length ? "split-brain" : undefined,
     corner: epochOf(run, state),
     keys:
       run.shows("keys") &&
@@ -420,15 +476,28 @@ function dataCard(run, name, state, time) {
       openSlots("migrating", state.migrating),
       openSlots("importing", state.importing),
       ...activity(run, name, state, time),
-      state.refuses && { text: "refuses clients", short: "refuses", part: "status", alert: true },
+      state.refuses && {
+        text: "refuses clients",
+        short: "refuses",
+        terms: "clusterdown",
+        part: "status",
+        alert: true,
+      },
       writeLeaseLine(state, time),
       backlogLine(run, state, time),
       run.shows("priorities") &&
         primary &&
-        priority >= 0 && { text: `priority ${priority}`, part: "priority", look: "strong" },
-      primary && named("primary", linkLine(state)),
+        priority >= 0 && {
+          text: `priority ${priority}`,
+          terms: "priority",
+          part: "priority",
+          look: "strong",
+        },
+      primary && named("primary", defined("link", linkLine(state))),
       run.shows("disk") && named("disk", diskLine(state)),
-      slots > 0 && run.shows("slots") && named("slots", line(counted(slots, "slot"))),
+      slots > 0 &&
+        run.shows("slots") &&
+        named("slots", defined("slot", line(counted(slots, "slot")))),
       idLine(run, name, state),
       offsetLine(run, state),
     ],
@@ -443,7 +512,8 @@ function sentinelCard(run, name, state, time) {
   const short = `primary: ${primariesOf(state).join(", ") || "none"}`;
   const hasEpoch = epochOf(run, state) && primariesOf(state).length === 1 && !run.isPlain;
   const pieces = hasEpoch ? [short, `config epoch ${state.config_epoch}`] : [short];
-  const belief = { text: pieces.join(", "), short, pieces, part: "primary" };
+  const terms = hasEpoch ? "primary config-epoch" : "primary";
+  const belief = { text: pieces.join(", "), short, pieces, terms, part: "primary" };
   const doing = activity(run, name, state, time).filter(Boolean);
   const urgent = doing.filter((each) => each.alert || each.marks || each.isUrgent);
   const leads = ({ ballot, status }) => status === "up" && !!ballot?.won;
@@ -454,11 +524,14 @@ function sentinelCard(run, name, state, time) {
     isLeading &&
     primariesOf(state).length === 1 &&
     run.names("sentinel").some((each) => each !== name && isRival(run.state(each, time)));
+  const office = isLeading ? ["leader", "leader-of-a-failover"] : ["candidate", "candidate"];
+  const [role, roleTerm] = showsBallot(run) && state.ballot ? office : ["Sentinel", "sentinel"];
   return {
     look: "sentinel",
     isWrong,
     tag: isWrong ? "two leaders!" : undefined,
-    role: showsBallot(run) && state.ballot ? (isLeading ? "leader" : "candidate") : "Sentinel",
+    role,
+    roleTerm,
     corner: epochOf(run, state),
     lines: [...urgent, belief, ...doing.filter((each) => !urgent.includes(each))],
   };
@@ -473,7 +546,13 @@ function copiesLine(run, name, state) {
   const entry = `entry ${commit + 1}`;
   const text = `known copies of ${entry}`;
   return (
-    lastIndex(state) > commit && { text, part: "copies", short: entry, marks: { names, needed } }
+    lastIndex(state) > commit && {
+      text,
+      terms: "commit",
+      part: "copies",
+      short: entry,
+      marks: { names, needed },
+    }
   );
 }
 
@@ -505,6 +584,7 @@ function memberCard(run, name, state, time) {
   return {
     look: phase === "candidate" ? phase : role,
     role: roleName(state),
+    roleTerm: roleTermOf(state),
     target: primary,
     broken: run.state(primary, time).status === "down",
     isWrong,
@@ -515,16 +595,19 @@ function memberCard(run, name, state, time) {
     lines: [
       run.shows("epochs") && {
         text: `term ${epoch}`,
+        terms: "term",
         part: "epoch",
         look: `id ${termColor(epoch)}`,
       },
       hasBallot && {
         text: votes,
+        terms: `${kind} majority`,
         part: "votes",
         marks: { names: ballot.voters, needed: ballot.needed },
       },
       held > 0 && {
         text: held > 1 ? `${held} replies held` : "1 reply held",
+        terms: "held-reply",
         part: "held",
         timed: true,
       },
@@ -535,8 +618,12 @@ function memberCard(run, name, state, time) {
       run.shows("votes") &&
         vote &&
         vote !== name &&
-        !isPreVoting && { text: `vote: ${vote}`, part: "votes", look: "quiet" },
-      run.shows("commit") && { text: `commit index ${state.commit}`, part: "commit" },
+        !isPreVoting && { text: `vote: ${vote}`, terms: "vote", part: "votes", look: "quiet" },
+      run.shows("commit") && {
+        text: `commit index ${state.commit}`,
+        terms: "commit",
+        part: "commit",
+      },
       run.shows("progress") && progressLine(run, name, time),
     ],
   };
@@ -565,12 +652,12 @@ function processCard(run, node, time) {
     const lines = [
       backlogLine(run, state, time),
       since && line(`since ${clock(since.from)}`),
-      state.role && line(`was ${roleName(state)}`),
+      state.role && defined(roleTermOf(state), line(`was ${roleName(state)}`)),
       node.type === "data" && run.shows("disk") && named("disk", diskLine(state)),
       idLine(run, node.name, state),
       offsetLine(run, state),
     ];
-    return { look, role: look, lines: lines.filter(isShown) };
+    return { look, role: look, roleTerm: look, lines: lines.filter(isShown) };
   }
   // An introduction explains only the timer that leads to a suspicion.
   const shown = run.isPlain && state.suspects?.length ? { ...state, deadline: null } : state;
@@ -585,7 +672,8 @@ function processCard(run, node, time) {
 /** Return the card of a node as `observer` believes it to be. A wrong belief gets a tag. */
 export function believedCard(run, node, time, observer) {
   const actual = actualCard(run, node, time);
-  if (node.name === observer) return { ...actual, tag: "observer", isWrong: false };
+  if (node.name === observer)
+    return { ...actual, tag: "observer", tagTerm: undefined, isWrong: false };
   const view = run.state(observer, time);
   const primaries = primariesOf(view);
   const monitors = view.suspects !== undefined;

@@ -3,7 +3,7 @@
 import { clamp, clock, fill, html } from "./dom.js";
 import { Run } from "./run.js";
 import { Stage } from "./stage.js";
-import { Glossary } from "./terms.js";
+import { Glossary, markedSentence } from "./terms.js";
 
 const TRAVEL_MS = 1500; // the longest that the clock takes from one scene to the next
 const READING_MS = { least: 2000, word: 260 };
@@ -14,7 +14,7 @@ export class Introduction {
     this.scenes = story.introduction;
     this.run = new Run(story);
     this.run.isPlain = true;
-    this.glossary = new Glossary(root, () => story.terms);
+    this.glossary = new Glossary(root);
     const leave = (changes) => {
       this.#stop();
       this.listening.abort();
@@ -92,7 +92,7 @@ export class Introduction {
         return;
       }
       // The sentence is about the scene's own moment, so it appears only now.
-      fill(this.sentence, this.glossary.marked(scene.text, this.run));
+      fill(this.sentence, markedSentence(scene, this.run));
       const readingMs = READING_MS.least + READING_MS.word * scene.text.split(" ").length;
       if (this.isPlaying) this.timer = setTimeout(() => this.#show(index + 1), readingMs);
     };
@@ -103,7 +103,6 @@ export class Introduction {
 
   #draw() {
     this.stage.draw({ time: this.time, event: this.#event() });
-    this.glossary.annotate(this.stage.drawing);
     fill(this.clock, clock(this.time));
     this.progress.value = this.time;
     fill(this.count, `${this.index + 1} of ${this.scenes.length}`);

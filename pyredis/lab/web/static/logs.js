@@ -1,7 +1,7 @@
 // The log of a member of a Raft group, as a row of cells. Equal columns are equal indexes.
 
 import { clamp, svg, textWidth } from "./dom.js";
-import { PAD, part, streamLabels, TEXT } from "./shapes.js";
+import { PAD, part, streamLabels, text, TEXT } from "./shapes.js";
 
 const CELL = 25; // from one entry to the next
 const CELL_MAX = 60; // if a long log has room to spare
@@ -80,7 +80,7 @@ function shortLog(state, length, pitch, marked) {
       "g.entry.large",
       { class: `${termColor(term)} ${index <= state.commit ? "committed" : "open"}` },
       svg("rect", box),
-      svg("text", { x, y: 14 }, title),
+      text(undefined, x, 14, title, "entry term"),
       svg("text.command", { x, y: 30 }, fitting([...beginnings, "write"], 400)),
     );
   };
@@ -112,6 +112,7 @@ function longLog(run, name, time, { width, longest, marked }) {
         look: "strong",
         span: under(index),
         texts: [`entry ${index}`],
+        terms: "entry",
         isFixed: true,
       })),
     last > 0 && last < first && { look: "alert", span: [0, 0], texts: [`← log ends at ${last}`] },
@@ -124,6 +125,7 @@ function longLog(run, name, time, { width, longest, marked }) {
       look: "strong",
       span: under(commit),
       texts: [`commit ${commit}`],
+      terms: "commit",
       isFixed: true,
     },
     ...indexes
@@ -145,7 +147,7 @@ function longLog(run, name, time, { width, longest, marked }) {
         "g.entry.history-4.committed",
         {},
         svg("rect", { x: 1, y: -2, width: snapshotWidth, height: HEIGHT, rx: 3 }),
-        snapshotWidth > 70 && svg("text", { x: snapshotWidth / 2, y: 13 }, "snapshot"),
+        snapshotWidth > 70 && text(undefined, snapshotWidth / 2, 13, "snapshot", "snapshot"),
       ),
     part(
       "log",

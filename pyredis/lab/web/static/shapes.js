@@ -32,7 +32,9 @@ export const SYMBOLS = {
 
 const round = (number) => Math.round(number * 10) / 10;
 export const translate = ({ x, y }) => `translate(${round(x)} ${round(y)})`;
-const text = (look, x, y, content) => svg("text", { class: look, x: round(x), y }, content);
+/** Draw a text. `terms` are the anchors of the glossary's entries that explain it (see terms.js). */
+export const text = (look, x, y, content, terms) =>
+  svg(terms ? "text.term" : "text", { class: look, x: round(x), y, "data-terms": terms }, content);
 /** Group shapes as a part of a card, which a caption can mark (see subjects.js). */
 export const part = (name, ...shapes) => svg("g", { "data-part": name }, shapes);
 export const polyline = (points) => points.map(({ x, y }) => `${round(x)},${round(y)}`).join(" ");
@@ -53,13 +55,13 @@ export function arrow(classes, points) {
 
 export const pillWidth = (label) => textWidth(label, TEXT, 600) + 16;
 
-export function pill(look, label, place) {
+export function pill(look, label, place, terms) {
   const width = round(pillWidth(label));
   return svg(
     "g.pill",
     { class: look, transform: translate(place) },
     svg("rect", { x: -width / 2, y: -10, width, height: 20, rx: 10 }),
-    svg("text", { y: 5 }, label),
+    text(undefined, 0, 5, label, terms),
   );
 }
 
@@ -82,10 +84,13 @@ export function cardShapes(name, card, { width, height }, stream) {
   const isMarked = (line) => card.marked.some((name) => line.part?.split(" ").includes(name));
   const mustBreak = (line) =>
     line.pieces && isMarked(line) && textWidth(line.text, TEXT) > width - 2 * PAD;
-  const lines = [...card.lines, !hasCorner && card.corner && { text: card.corner, part: "epoch" }]
+  const cornerLine = card.corner && { text: card.corner, part: "epoch", terms: "epoch" };
+  const lines = [...card.lines, !hasCorner && cornerLine]
     .filter(Boolean)
     .flatMap((line) =>
-      mustBreak(line) ? line.pieces.map((text) => ({ text, part: line.part })) : line,
+      mustBreak(line)
+        ? line.pieces.map((text) => ({ text, part: line.part, terms: line.terms }))
+        : line,
     );
   const setLines = (ordered) =>
     flow(ordered, isBeside ? [beside, ...rows] : rows, width - PAD, isBeside);
@@ -99,8 +104,8 @@ export function cardShapes(name, card, { width, height }, stream) {
     svg("rect.plate", { x: 6, y: 5, width: round(nameWidth), height: 23, rx: 7 }),
     svg("path.symbol", { d: SYMBOLS[card.look], transform: "translate(20 16.5) scale(0.9)" }),
     text("name", 33, 22, label),
-    hasRole && text("role", nameWidth + 14, 22, card.role),
-    hasCorner && part("epoch", text("corner", width - PAD, 22, corner)),
+    hasRole && text("role", nameWidth + 14, 22, card.role, card.roleTerm),
+    hasCorner && part("epoch", text("corner", width - PAD, 22, corner, "epoch")),
     lineShapes,
     card.lease && leaseBar(card.lease, PAD, height - 5, width - 2 * PAD),
     card.keys && chips(card, bottom + 2, width),
@@ -109,7 +114,7 @@ export function cardShapes(name, card, { width, height }, stream) {
     card.tag &&
       part(
         card.tagPart,
-        pill(card.isWrong ? "tag held" : "tag", card.tag, tagPlace(card.tag, width)),
+        pill(card.isWrong ? "tag held" : "tag", card.tag, tagPlace(card.tag, width), card.tagTerm),
       ),
   ];
 }
@@ -153,7 +158,7 @@ function flow(lines, rows, right, isDense) {
       "g.line",
       { "data-part": line.part },
       line.marks && svg("g.tally", { class: look, transform: translate({ x, y }) }, marks.shapes),
-      text(look, x + marks.width, y, chosen.content),
+      text(look, x + marks.width, y, chosen.content, line.terms),
     );
   });
 }
@@ -201,7 +206,9 @@ function chips({ keys, keyCount, hasLedger }, y, width) {
   const rest = keyCount - drawn.length;
   const none = hasLedger ? "only a ledger" : "no keys";
   const note = drawn.length ? rest && `+${rest}` : rest ? counted(rest, "key") : none;
-  return [drawn, note && part(drawn.length ? undefined : "keys", text("quiet", x, y + 16, note))];
+  const shape =
+    note && text("quiet", x, y + 16, note, hasLedger && note === none ? "ledger" : null);
+  return [drawn, shape && part(drawn.length ? undefined : "keys", shape)];
 }
 
 /** Draw the time left until a deadline, as a ring and a number on an edge of a card. */
@@ -219,7 +226,7 @@ function timerRing({ left, share }, width, height, tag) {
     svg("rect", { y: -10, width: size, height: 20, rx: 10 }),
     svg("circle.elapsed", ring),
     svg("circle", { ...ring, pathLength: 1, "stroke-dasharray": `${share.toFixed(2)} 1` }),
-    text("", 23, 5, label),
+    text("", 23, 5, label, "timer"),
   );
 }
 
@@ -268,8 +275,9 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const hasBacklog =
     run.shows("backlog") && !run.omitted.includes("backlog") && found.backlog.length > 0;
   const isTerse = width < WIDE_CARD || (found.gone.length > 0 && (isAtRisk || isUnsynced));
-  const about = (look, writes, long, short) => ({
+  const about = (look, terms, writes, long, short) => ({
     look,
+    terms,
     span: span(writes),
     texts: [
       `${counted(writes.length, "acknowledged write")} ${long}`,
@@ -282,17 +290,24 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   const place = status === "down" ? "on no running server" : "only here";
   const forkX = (fork) => (cell.get(fork.last) + 1) * pitch - 1;
   const labels = [
-    found.gone.length > 0 && about("alert", found.gone, ...Array(2).fill(fate ? "lost" : "gone")),
-    isAtRisk && about("alert", found.alone, place, "only here"),
-    isUnsynced && about("alert", found.unsynced, "not yet synced", "not synced"),
+    found.gone.length > 0 &&
+      about("alert", "lost-write", found.gone, ...Array(2).fill(fate ? "lost" : "gone")),
+    isAtRisk && about("alert", "acknowledged", found.alone, place, "only here"),
+    isUnsynced && about("alert", "fsync", found.unsynced, "not yet synced", "not synced"),
     streams.isCounted &&
       found.missing.length > 1 &&
-      about("quiet", found.missing, `behind ${primary}`, "behind"),
-    hasBacklog && { look: "strong", span: span(found.backlog), texts: ["backlog"] },
+      about("quiet", "lag", found.missing, `behind ${primary}`, "behind"),
+    hasBacklog && {
+      look: "strong",
+      span: span(found.backlog),
+      texts: ["backlog"],
+      terms: "backlog",
+    },
     ...(hasIds ? forks : []).map((fork) => ({
       look: "strong",
       span: [forkX(fork), forkX(fork)],
       texts: ["fork"],
+      terms: "fork-point",
     })),
     // The card itself names the current ID.
     ...byId(found.held.filter((write) => write.replid !== replid && hasIds)).map(
@@ -300,6 +315,7 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
         look: `id ${streams.color(name, replid)}`,
         span: span(own),
         texts: [shortId(replid)],
+        terms: "replication-id",
         isLoose: true,
       }),
     ),
@@ -309,6 +325,7 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
         span: [0, width],
         isLoose: true,
         texts: [`1 cell ${size > 1 ? "≤" : "="} ${counted(size, "write")}`],
+        terms: "write",
       },
   ];
   const open = (event) => {
@@ -329,7 +346,10 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
       boxes("missing", cellsOf(found.missing).difference(held).difference(gone)),
       colored(found.gone, true),
       colored(found.held, false),
-      !held.size && !gone.size && !found.missing.length && text("quiet", 4, 14, "no writes"),
+      !held.size &&
+        !gone.size &&
+        !found.missing.length &&
+        text("quiet", 4, 14, "no writes", "write"),
     ),
     gone.size > 0 && svg("path.strike", { d: [...gone].map((index) => strike(index)).join("") }),
     hasBacklog && part("backlog", frame("backlog", found.backlog, 3.5)),
@@ -356,7 +376,7 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
 
 /** Put labels below their spans of cells, in order of importance, outside the spans `taken`. */
 export function streamLabels(labels, width, taken = []) {
-  return labels.map(({ look, span: [from, to], texts, isLoose, isFixed }) => {
+  return labels.map(({ look, span: [from, to], texts, terms, isLoose, isFixed }) => {
     for (const content of texts) {
       const size = textWidth(content, TEXT, look === "quiet" ? 400 : 600);
       const middle = (from + to - size) / 2;
@@ -367,7 +387,7 @@ export function streamLabels(labels, width, taken = []) {
         .find((each) => taken.every(([a, b]) => each >= b + 9 || each + size <= a - 9));
       if (x === undefined) continue;
       taken.push([x, x + size]);
-      return text(look, x, CELL.height + 18, content);
+      return text(look, x, CELL.height + 18, content, terms);
     }
     return null;
   });

@@ -106,7 +106,7 @@ export class Stage {
     const network = observer ? {} : run.state("", time);
     const moves = observer ? [] : slotMoves(run, time);
     const focused = this.drawing.querySelector(":focus")?.closest(".card")?.dataset.node;
-    this.labels = []; // { look, label, points, isOptional }, which are placed last
+    this.labels = []; // { look, label, terms?, points, isOptional }, which are placed last
     this.crosses = []; // { cross, points } of the links that are cut
     this.packets = []; // the boxes and drawings of the messages of a Raft group
     const [walls, links] = this.#network(cards, network);
@@ -297,7 +297,13 @@ export class Stage {
       x: from.x + ((to.x - from.x) * step) / 20,
       y: from.y + ((to.y - from.y) * step) / 20,
     }));
-    this.labels.push({ look: "wall", label: "partition", points, isOptional: true });
+    this.labels.push({
+      look: "wall",
+      label: "partition",
+      terms: "partition",
+      points,
+      isOptional: true,
+    });
     return [
       sides.slice(1).map((side) => svg("path.region", { d: side.map(tile).join("") })),
       svg("path.bricks", { d }),
@@ -371,12 +377,12 @@ export class Stage {
   #placeLabels(cards) {
     const taken = [...this.#decorations(cards), ...this.packets];
     const ordered = this.labels.toSorted((a, b) => a.isOptional - b.isOptional);
-    return ordered.map(({ look, label, points, isOptional }) => {
+    return ordered.map(({ look, label, terms, points, isOptional }) => {
       const width = pillWidth(label);
       const fallback = isOptional ? undefined : points[points.length >> 1];
       const place = this.layout.placeLabel(points, width, taken) ?? fallback;
       if (place) taken.push({ ...place, width, height: 20 });
-      return place && svg("g", { "data-ends": points.ends }, pill(look, label, place));
+      return place && svg("g", { "data-ends": points.ends }, pill(look, label, place, terms));
     });
   }
 

@@ -13,7 +13,7 @@ import { Operations } from "./history.js";
 import { Inspector } from "./inspector.js";
 import { Run, sentence } from "./run.js";
 import { Stage } from "./stage.js";
-import { Glossary } from "./terms.js";
+import { Glossary, markedSentence } from "./terms.js";
 import { Timeline } from "./timeline.js";
 
 // What can be shown below the stage. The last one that suits a story is shown first.
@@ -88,11 +88,7 @@ export class Viewer {
   show(stories) {
     const [run, other] = this.#load(stories);
     const event = run.highlight();
-    const termsOf = (element) => {
-      const pane = this.panes.find((each) => each.element.contains(element));
-      return (pane ?? this.view).run.story.terms;
-    };
-    this.glossary ??= new Glossary(this.root, termsOf, !this.onNode);
+    this.glossary ??= new Glossary(this.root, !this.onNode);
     this.view = {
       run,
       event,
@@ -340,7 +336,6 @@ export class Viewer {
       element.classList.toggle("current", run === view.run);
       if (view.messages) diagram.draw({ ...view, event }, this.axis);
       else stage.draw({ ...view, event, observer });
-      this.glossary.annotate(stage.drawing);
       if (!view.presenting) panels[view.panel].draw(view);
       this.#caption(pane, event, observer);
     }
@@ -372,10 +367,11 @@ export class Viewer {
     const steps = run.story.events
       .filter((e) => next && e.time === next.time && isNext(e))
       .map(sentence);
+    const terms = special ? undefined : shown?.terms;
     pane.text = (since || "") + text;
     patch(
       caption,
-      html("p", {}, since && html("span.time", {}, since), this.glossary.marked(text, run)),
+      html("p", {}, since && html("span.time", {}, since), markedSentence({ text, terms }, run)),
       next &&
         html("small", {}, `Next step, at ${next.time / 1e6} s: `, tagged(steps.join("; "), run)),
     );

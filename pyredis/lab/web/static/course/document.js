@@ -3,6 +3,7 @@
 import { chooser, control } from "../app/controls.js";
 import { Draft } from "../app/draft.js";
 import { fill, html } from "../dom.js";
+import { Glossary } from "../terms.js";
 import {
   answerForm,
   comparison,
@@ -39,6 +40,7 @@ export class DocumentPage {
     this.announcement = html("p.unseen", { "aria-live": "polite" });
     this.deck = html("div.deck", {}, this.#header(), page.edits, this.slide, this.#controls());
     this.element = html(`div.course.${item.kind}`, {}, this.deck);
+    this.glossary = new Glossary(this.deck);
   }
 
   /** Show the step at which the student has left. `element` must be on the page. */
@@ -51,6 +53,7 @@ export class DocumentPage {
 
   close() {
     this.listening.abort();
+    this.glossary.remove();
     this.#place([]);
   }
 
@@ -283,6 +286,7 @@ export class DocumentPage {
   }
 
   #place(runs) {
+    this.glossary.tip.remove();
     for (const { figure } of this.shown) figure.stop();
     this.shown = runs;
     const elements = runs.map(({ figure }) => figure.element);

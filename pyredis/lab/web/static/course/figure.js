@@ -3,12 +3,11 @@
 
 import { Axis } from "../axis.js";
 import { Diagram } from "../diagram.js";
-import { clamp, clock, fill, html, zoom } from "../dom.js";
+import { clamp, clock, fill, html, tagged, zoom } from "../dom.js";
 import { historyUntil, Operations } from "../history.js";
 import { Inspector } from "../inspector.js";
 import { Run } from "../run.js";
 import { Stage } from "../stage.js";
-import { Glossary } from "../terms.js";
 import { Timeline } from "../timeline.js";
 import { prose } from "./parts.js";
 
@@ -65,7 +64,6 @@ export class Figure {
       this.viewport,
       this.panels,
     );
-    this.glossary = new Glossary(this.element, () => story.terms);
     this.isTraveling = false;
   }
 
@@ -77,11 +75,10 @@ export class Figure {
     const { time, subjects } = scene;
     const event = run.story.events[scene.event];
     const wants = (panel) => subjects.some(({ part }) => part === panel);
-    const seen = new Set();
     run.omitted = scene.omitted ?? [];
     fill(
       this.headline,
-      prose(scene.text, (words) => this.glossary.marked(unbroken(words), run, seen)),
+      prose(scene.text, (words) => tagged(unbroken(words), run)),
     );
     fill(this.clock, clock(time));
     fill(this.panels);
@@ -92,7 +89,6 @@ export class Figure {
     fill(this.viewport, stage.element);
     stage.fit(SCALES);
     stage.draw({ time, event, subjects });
-    this.glossary.annotate(stage.drawing);
     this.#scrollToSubjects();
   }
 
@@ -116,12 +112,11 @@ export class Figure {
     advance();
   }
 
-  /** Stop the clock, and close the definition of a term. */
+  /** Stop the clock. */
   stop() {
     cancelAnimationFrame(this.frame);
     this.isTraveling = false;
     this.element.classList.remove("traveling");
-    this.glossary.tip.remove();
   }
 
   /** On a screen that is too small for the stage, bring what is marked into the middle. */

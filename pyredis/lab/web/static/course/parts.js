@@ -2,6 +2,7 @@
 
 import { control } from "../app/controls.js";
 import { fill, html } from "../dom.js";
+import { term } from "../terms.js";
 
 const TAGS = /^(blockquote|br|code|em|h[1-6]|hr|li|ol|p|strong|table|tbody|td|th|thead|tr|ul)$/;
 const KEYWORDS = (
@@ -22,8 +23,9 @@ export function link(href, ...content) {
 export function prose(tree, decorate = (text) => text) {
   return tree.map((node) => {
     if (typeof node === "string") return decorate(node);
-    const [tag, { href }, children] = node;
+    const [tag, { href, anchor }, children] = node;
     if (tag === "a") return link(href, prose(children));
+    if (tag === "term") return term(anchor, prose(children, decorate));
     if (tag === "pre") return listing(children[0].split("\n"));
     if (tag === "code") return html("code", {}, children);
     return html(TAGS.test(tag) ? tag : "span", {}, prose(children, decorate));
