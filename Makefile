@@ -100,6 +100,7 @@ shop: $(VENV)/.run  ## start a shop with a cache, and kill its primary under loa
 docs: $(VENV)/.docs  ## build the manual, in build/manual
 	$(BIN)/mkdocs build --config-file docs/site/mkdocs.yml
 	@echo "Open in a browser: build/manual/index.html"
+	@echo "To play the lessons too, serve it: $(BIN)/python -m http.server --bind 127.0.0.1 --directory build/manual"
 
 # Tests start hundreds of servers, and the two workers share the compilation of the test modules.
 # Both need Python to write bytecode.
@@ -118,7 +119,8 @@ test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long jobs, 
 	@$(BIN)/python -m tests.long $(ARGS)
 
 rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
-	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py
+	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py \
+	    tests/course/test_list_of_lessons.py
 
 style: $(VENV)/.style  ## check style, types, import contracts and tidiness
 	$(BIN)/ruff check $(SOURCES) setup.py

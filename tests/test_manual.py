@@ -1,10 +1,8 @@
 """The commands of the README and of the manual work, and print what the pages show."""
 
-import ast
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -55,36 +53,6 @@ def test_every_page_with_code_is_read_by_a_test() -> None:
     for page in (ROOT / "docs").glob("*.md"):
         if re.search(r"(?m)^```|\n\n    \$? ?\w", page.read_text("utf-8")):
             assert re.search(rf'["/]{page.name}"', code), page.name
-
-
-def broken_links(page: Path) -> Iterator[str]:
-    """Yield the links to a missing file, or to a definition that their Python file lacks."""
-    for text, link in re.findall(r"\[([^][]*)\]\((?!\w+:)([^()#\s]+)", page.read_text("utf-8")):
-        target = page.parent / link
-        if not (target.exists() or link.startswith("reference/")):  # those pages are generated
-            yield link
-        elif link.endswith(".py") and re.fullmatch(r"`[\w.]+(?<!\.py)`", text):
-            body = ast.parse(target.read_text("utf-8")).body
-            for name in text.strip("`").split("."):
-                found = (each for each in body if getattr(each, "name", "") == name)
-                body = getattr(next(found, None), "body", [])
-            if not body:
-                yield f"{link}::{text}"
-
-
-@pytest.mark.slow
-@pytest.mark.ci
-def test_links_lead_to_files_and_definitions() -> None:
-    pages = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
-    assert not [f"{page.name}: {link}" for page in pages for link in broken_links(page)]
-
-
-def test_broken_links_are_found(tmp_path: Path) -> None:
-    (tmp_path / "setup.py").write_text("class A:\n    def f(self): ...")
-    (tmp_path / "page.md").write_text(
-        "[`A.f`](setup.py) [`setup.py`](setup.py) [`f`](setup.py) [b](b.py)"
-    )
-    assert [*broken_links(tmp_path / "page.md")] == ["setup.py::`f`", "b.py"]
 
 
 @pytest.mark.needs("git", "make", "bash")

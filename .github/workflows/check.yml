@@ -83,7 +83,7 @@ jobs:
         with:
           python-version-file: .python-version
       - run: make docs PYTHON=python
-      - run: .venv/bin/pyredis lab site build/manual/sandbox
+      - run: test -f build/manual/sandbox/index.html # the build leaves it out if npm fails
       - uses: actions/upload-pages-artifact@v5
         with:
           path: build/manual

@@ -14,16 +14,26 @@ hooks: [hooks.py]
 theme:
   name: material
   font: false # no requests to other hosts
-  features: [navigation.sections, content.code.copy, search.highlight]
+  icon: { logo: material/database-sync }
+  features:
+    - navigation.tabs
+    - navigation.tabs.sticky
+    - navigation.sections
+    - navigation.footer
+    - content.code.copy
+    - search.highlight
   palette:
-    - { media: "(prefers-color-scheme: light)", scheme: default, primary: blue grey }
-    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: blue grey }
+    - { media: "(prefers-color-scheme: light)", scheme: default, primary: custom, accent: custom }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: custom, accent: custom }
 
-extra: { polyfills: [iframe-worker.js] }
+extra: { polyfills: [iframe-worker.js], generator: false }
+extra_javascript: [lessons.js]
 extra_css: [manual.css]
 
 markdown_extensions:
-  - pymdownx.highlight: { line_spans: line } # hooks.py links to these
+  - pymdownx.highlight:
+      line_spans: line # hooks.py links to these
+      pygments_lang_class: true # for manual.css
   - pymdownx.superfences
   - toc: { permalink: true }
 
@@ -45,74 +55,82 @@ plugins:
             filters: ["!^_"]
 
 nav:
-  - Overview: index.md
-  - Tutorials:
-      - Run your first failover: tutorial-run.md
-      - Test your first function: tutorial-test.md
-      - Simulate your first experiment: tutorial-study.md
-  - How to run a group:
-      - up.md
-      - containers.md
-      - one-server.md
-      - tools.md
-      - backup.md
-      - restart.md
-      - caching.md
-      - Try the example shop: repository/examples/shop/README.md
+  - Start:
+      - What pyredis is: index.md
       - install.md
-      - migrate.md
-  - How to test a program:
-      - switch.md
+      - when-to-use-redis.md
+  - Test:
+      - tutorial-test.md
       - testing.md
       - fault-search.md
+      - switch.md
       - frameworks.md
-  - How to study:
-      - course.md
-      - assignments.md
-      - exercises.md
-      - algorithm-projects.md
-      - lab.md
-      - histories.md
-  - How to teach:
+      - caching.md
+      - Try the example shop: repository/examples/shop/README.md
+  - Run:
+      - tutorial-run.md
+      - one-server.md
+      - up.md
+      - restart.md
+      - backup.md
+      - defaults.md
+      - tools.md
+      - containers.md
+      - migrate.md
+  - Understand:
+      - The algorithms:
+          - chapters/requests.md
+          - chapters/memory.md
+          - chapters/persistence.md
+          - chapters/replication.md
+          - chapters/sentinel.md
+          - chapters/slots.md
+          - chapters/gossip.md
+          - chapters/raft.md
+          - failover.md
+          - tour.md
+      - Practice:
+          - course.md
+          - lessons.md
+          - exercises.md
+          - tutorial-study.md
+          - lab.md
+          - histories.md
+          - assignments.md
+          - algorithm-projects.md
+  - Teach:
       - lecturers.md
       - own-lessons.md
       - own-exercises.md
-  - Explanations:
-      - when-to-use-redis.md
-      - failover.md
-      - tour.md
-      - chapters/requests.md
-      - chapters/memory.md
-      - chapters/persistence.md
-      - chapters/replication.md
-      - chapters/sentinel.md
-      - chapters/slots.md
-      - chapters/gossip.md
-      - chapters/raft.md
-      - Architecture: repository/ARCHITECTURE.md
-      - Inside replication: repository/pyredis/replication/README.md
-      - Inside Sentinel: repository/sentinel/README.md
-      - Inside the cluster: repository/cluster/README.md
-      - Inside Raft: repository/pyredis/raft/README.md
-      - Security and the threat model: repository/SECURITY.md
   - Reference:
-      - reference/differences.md
-      - defaults.md
-      - reference/commands.md
-      - reference/command-matrix.md
-      - modules.md
-      - search.md
-      - reference/directives.md
-      - reference/command-line.md
-      - api.md
-      - Scenario language: repository/pyredis/lab/README.md
-      - reference/platforms.md
-      - reference/tools.md
-      - reference/deployments.md
-      - limits.md
-      - stability.md
-  - The project:
+      - Glossary: repository/pyredis/lab/glossary.md
+      - The server:
+          - reference/differences.md
+          - reference/commands.md
+          - reference/command-matrix.md
+          - reference/directives.md
+          - modules.md
+          - search.md
+          - limits.md
+      - The protocols:
+          - Replication: repository/pyredis/replication/README.md
+          - Sentinel: repository/sentinel/README.md
+          - The cluster: repository/cluster/README.md
+          - Raft: repository/pyredis/raft/README.md
+      - Running servers:
+          - reference/command-line.md
+          - reference/tools.md
+          - reference/deployments.md
+          - reference/platforms.md
+      - Python:
+          - api.md
+          - stability.md
+      - The lab and the course:
+          - Scenario language: repository/pyredis/lab/README.md
+  - Project:
       - evidence.md
       - Benchmarks: repository/bench/RESULTS.md
+      - Architecture: repository/ARCHITECTURE.md
+      - Security: repository/SECURITY.md
       - Changelog: repository/CHANGELOG.md
       - Contributing: repository/CONTRIBUTING.md

@@ -97,7 +97,7 @@ FOREIGN_PATHS = {
     "compat/release/dist.py": {"dist/"},
     "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
     "docs/own-lessons.md": {"readonly.md"},
-    "docs/site/hooks.py": {"repository/"},
+    "docs/site/hooks.py": {"repository/", "sandbox/"},
     "docs/testing.md": {"conftest.py"},
     "pyredis/course/exercises/gradescope.py": {"source/", "submission/", "results/results.json"},
 }

@@ -120,6 +120,7 @@ def run_page(text: str, folder: Path) -> int:
     with Shell(folder) as shell:
         for kind, block in code_blocks(_PORT.sub(lambda found: str(ports[found[0]]), text)):
             if title := re.search(r'title="(.+)"', kind):
+                (folder / title[1]).parent.mkdir(parents=True, exist_ok=True)
                 (folder / title[1]).write_text(block)
                 continue
             assert kind == "console", f"this block would not be run:\n{block}"
