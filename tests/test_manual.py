@@ -15,12 +15,10 @@ from tests.support.transcripts import Shell, code_blocks, matches, matches_lab_o
 TRANSCRIPTS = {
     "tutorial-run.md": (),
     "tutorial-test.md": (),
-    "tutorial-study.md": (),
-    "algorithm-projects.md": (),
+    "fault-search.md": (),
     "reference/differences.md": (),
-    "histories.md": (),
     "restart.md": (),
-    "switch.md": (),
+    "switch.md": ("redis-server",),
     "tools.md": ("curl", "promtool"),
     "migrate.md": ("redis-server",),
 }

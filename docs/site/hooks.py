@@ -32,7 +32,7 @@ _DEFINITION = re.compile(r'<a href="([^"#]+\.py)\.html"><code>([\w.]+)</code>')
 _LESSON = re.compile(r'href="((?:\.\./)*)lessons\.html#(?:lesson-(\d+)-|pitfall-)([\w-]+)"')
 _LESSON_HEADING = re.compile(r'(?s)<h3 id="((?:lesson|pitfall)-[\w-]+)">.*?</h3>')
 _CELL = re.compile(r"(?s)<td[^>]*>(.*?)</td>")
-_LONG_CELL = 40  # characters
+_LONG_CELL = 30  # characters
 _COURSE = "sandbox/index.html"
 _IMAGES = (".png", ".svg")
 _SOURCE_SETTINGS = "---\nsearch: { exclude: true }\nhide: [navigation, toc]\n---\n"

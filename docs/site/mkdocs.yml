@@ -62,6 +62,7 @@ nav:
   - Test:
       - tutorial-test.md
       - testing.md
+      - testing-failovers.md
       - fault-search.md
       - switch.md
       - frameworks.md
@@ -92,12 +93,8 @@ nav:
       - Practice:
           - course.md
           - lessons.md
-          - exercises.md
-          - tutorial-study.md
           - lab.md
-          - histories.md
-          - assignments.md
-          - algorithm-projects.md
+          - projects.md
   - Teach:
       - lecturers.md
       - own-lessons.md
@@ -123,10 +120,13 @@ nav:
           - reference/deployments.md
           - reference/platforms.md
       - Python:
+          - reference/testing.md
           - api.md
           - stability.md
       - The lab and the course:
           - Scenario language: repository/pyredis/lab/README.md
+          - reference/lab.md
+          - reference/teaching.md
   - Project:
       - evidence.md
       - Benchmarks: repository/bench/RESULTS.md

@@ -1,4 +1,4 @@
-"""The format of a lesson or pitfall, and its parser. docs/own-lessons.md describes it for authors.
+"""The format of a lesson or pitfall, and its parser. docs/reference/teaching.md describes it.
 
 A document is Markdown: a ``# Title``, a paragraph with the problem that somebody has, and then
 prose and fenced blocks. The blocks ``scenario`` and ``task`` each define an *experiment*, which is

@@ -15,9 +15,10 @@ from tests.support.transcripts import code_blocks, commands
 
 READING_LINES_MAX = 400
 
-ASSIGNMENTS = sections("docs/assignments.md")
+ASSIGNMENTS = sections("docs/projects.md")
 ANSWERS = sections("docs/answers/assignments.md")
-*WEEKS, CLOSING = ASSIGNMENTS
+WEEKS = [title for title in ASSIGNMENTS if title.startswith("Week ")]
+CLOSING = "To close: Measure an extension"
 CHANGES = [title for title in WEEKS if "### Experiment" in ASSIGNMENTS[title]]
 
 
@@ -64,8 +65,8 @@ def shows(shown: str, printed: str) -> bool:
 def test_each_week_has_a_short_reading_and_a_change(week: int) -> None:
     titles = [title for title in WEEKS if title.startswith(f"Week {week}:")]
     assert 0 < sum(map(reading_lines, titles)) <= READING_LINES_MAX
-    [row] = re.findall(rf"(?m)^\| {week} \|.*", (ROOT / "docs/lecturers.md").read_text("utf-8"))
-    assert row.count(f"(assignments.md#week-{week}-") == len(titles)
+    plan = (ROOT / "docs/reference/teaching.md").read_text("utf-8")
+    assert plan.count(f"(../projects.md#week-{week}-") == len(titles)
     for title in titles:
         if title in CHANGES:
             assert f"(../{change_of(title).file})" in ASSIGNMENTS[title]

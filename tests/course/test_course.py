@@ -23,10 +23,11 @@ from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.tools.lab import main
 from tests.support import ROOT
+from tests.support.clones import sections
 
 LESSONS, PITFALLS = installed("lesson"), installed("pitfall")
 GUIDE = (ROOT / "docs/own-lessons.md").read_text()
-EXAMPLE = GUIDE.split("````")[1].removeprefix("markdown\n")
+EXAMPLE = "\n".join(re.findall(r"(?ms)^````markdown\n(.*?)^````", GUIDE))
 
 
 def name_of(document: Document) -> str:
@@ -89,17 +90,18 @@ def test_the_options_of_clients_survive_rendering() -> None:
 
 
 def test_the_manual_lists_all_lessons_and_pitfalls() -> None:
-    manual = (ROOT / "docs/course.md").read_text()
+    manual = (ROOT / "docs/reference/teaching.md").read_text()
     assert re.findall(r"(?m)^\| \d+ \| `(.*?)`", manual) == [*map(name_of, LESSONS)]
     assert all(f"`{name_of(each)}`" in manual for each in PITFALLS)
 
 
 @pytest.mark.slow
-def test_the_commands_of_the_manual_work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_commands_of_the_reference_work(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "readonly.md").write_text(EXAMPLE)
-    text = (ROOT / "docs/course.md").read_text() + GUIDE
-    for command in re.findall(r"(?:    \$ |`)pyredis lab ([^`\n]+)", text):
+    section = sections("docs/reference/teaching.md")["Lessons and pitfalls"]
+    for command in re.findall(r"(?:    \$ |`)pyredis lab ([^`\n]+)", section):
         if "--real" not in command:  # see the next test
             assert main(shlex.split(command)) == ("--without" in command), command
 

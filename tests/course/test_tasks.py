@@ -62,7 +62,7 @@ def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.mark.parametrize("task", TASKS)
 def test_the_answers_are_short_and_fit_the_code_that_the_week_has_read(task: str) -> None:
     commands = "\n".join(command(f"docs/tasks/{task}-{each}.txt") for each in ("goal", "guard"))
-    [week] = (text for text in sections("docs/assignments.md").values() if commands in text)
+    [week] = (text for text in sections("docs/projects.md").values() if commands in text)
     assert len(titles(task, "Answer")) == 2
     assert len(titles(task, "Too simple")) >= 2
     for title in titles(task, "Answer"):

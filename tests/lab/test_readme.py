@@ -1,4 +1,4 @@
-"""The examples in the lab's README, and the walk-through of its guide, print what is shown.
+"""The examples in the lab's README and on its reference page print what is shown.
 
 Numbers may differ, since they change with every detail of the server. ``...`` stands for any text
 or any lines.
@@ -16,13 +16,13 @@ from pyredis.tools.lab import SHIPPED
 from tests.support import ROOT
 from tests.support.transcripts import commands, matches_lab_output
 
-PATHS = ROOT / "docs/lab.md", SHIPPED.parent / "README.md"
+PATHS = ROOT / "docs/reference/lab.md", SHIPPED.parent / "README.md"
 PAGES = "".join(path.read_text("utf-8") for path in PATHS)
 FIRST_STEPS = (SHIPPED / "first-steps.txt").read_text()
 
 
 def blocks() -> Iterator[list[str]]:
-    """Yield the indented blocks of the guide and the README, without their indentation."""
+    """Yield the indented blocks of both pages, without their indentation."""
     for found in re.findall(r"(?:^    .*\n)+", PAGES, re.MULTILINE):
         yield [line[4:] for line in found.splitlines()]
 

@@ -96,9 +96,13 @@ FOREIGN_PATHS = {
     "README.md": {"test_orders.py"},
     "compat/release/dist.py": {"dist/"},
     "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
-    "docs/own-lessons.md": {"readonly.md"},
+    "docs/own-lessons.md": {"readonly.md", "lessons/"},
+    "docs/own-exercises.md": {"exercises/"},
+    "docs/reference/teaching.md": {"lessons/", "pitfalls/", "exercises/"},
+    "docs/reference/testing.md": {"conftest.py"},
     "docs/site/hooks.py": {"repository/", "sandbox/"},
     "docs/testing.md": {"conftest.py"},
+    "docs/tutorial-test.md": {"visits.py"},
     "pyredis/course/exercises/gradescope.py": {"source/", "submission/", "results/results.json"},
 }
 

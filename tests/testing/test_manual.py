@@ -7,56 +7,37 @@ from pathlib import Path
 import pytest
 
 from tests.support import ROOT
+from tests.support.transcripts import Shell, code_blocks, run_page
 from tests.testing.conftest import RunPytest
 
-TEXTS = {
-    section.partition("\n")[0]: section
-    for page in ("testing.md", "frameworks.md")
-    for section in re.split(r"(?m)^## ", (ROOT / "docs" / page).read_text())
-}
-SECTIONS = {
-    title: "\n\n".join(blocks)
-    for title, section in TEXTS.items()
-    if (blocks := re.findall(r"(?ms)^```python\n(.*?)^```", section))
-}
-FRAMEWORKS = ("Django", "FastAPI", "Celery", "rq")
+RECIPES = re.split(r"(?m)^## ", (ROOT / "docs/frameworks.md").read_text("utf-8"))[1:]
+FRAMEWORKS = dict(zip(("django", "fastapi", "celery", "rq"), RECIPES, strict=True))
 
 
-def assert_all_pass(run_pytest: RunPytest, source: str, *options: str) -> None:
-    result = run_pytest(source, *options)
-    assert f" {source.count('def test_')} passed" in result.stdout, result.stdout
-    assert result.returncode == 0, result.stdout
-
-
-@pytest.mark.slow
-def test_examples_without_a_framework(run_pytest: RunPytest) -> None:
-    sources = [source for title, source in SECTIONS.items() if title not in FRAMEWORKS]
-    assert_all_pass(run_pytest, "\n\n".join(sources))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("page", ["README.md", "docs/fault-search.md"])
-def test_the_search_finds_what_a_page_shows(run_pytest: RunPytest, page: str) -> None:
-    text = (ROOT / page).read_text()
-    blocks = re.findall(r"(?ms)^```python\n(.*?)^```", text)
-    source = "\n\n".join(block for block in blocks if "def " in block)
-    output = run_pytest(source).stdout.replace("test_program.py", "test_orders.py")
-    shown = re.findall(r"(?m)^(?:The test fails if|Repeat this run) .*", text)
-    assert shown
-    assert set(shown) <= set(output.splitlines())
-    for summary in re.findall(r"(?ms)^```text\n(test_orders.py::.*?)^```", text):
-        assert summary in output
-    assert f" {len(shown) // 2} failed" in output.splitlines()[-1]
-    assert "error" not in output.splitlines()[-1]
+@pytest.mark.needs("bash")
+@pytest.mark.timeout(200)
+@pytest.mark.parametrize("page", ["testing.md", "testing-failovers.md", "reference/testing.md"])
+def test_examples_without_a_framework(page: str, tmp_path: Path) -> None:
+    """The page's commands print what it shows, and the tests that no command names pass."""
+    text = (ROOT / "docs" / page).read_text("utf-8")
+    run_page(text, tmp_path)
+    command_lines = "".join(re.findall(r"(?m)^\$ .*", text))
+    others = [path for path in tmp_path.glob("test_*.py") if path.stem not in command_lines]
+    count = sum(path.read_text("utf-8").count("def test_") for path in others)
+    with Shell(tmp_path) as shell:
+        names = " ".join(path.name for path in others)
+        shell.run(f"pytest -q {names}", f"...\n{count} passed in ...\n")
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("framework", FRAMEWORKS)
 def test_example_of_a_framework(run_pytest: RunPytest, framework: str, tmp_path: Path) -> None:
-    pytest.importorskip(framework.lower(), reason="needs the extra 'frameworks'")
-    configuration = re.findall(r"(?ms)^```toml\n(.*?)^```", TEXTS[framework])
-    (tmp_path / "pyproject.toml").write_text("".join(configuration))
-    assert_all_pass(run_pytest, SECTIONS[framework], "-W", "default")  # their warnings are not ours
+    pytest.importorskip(framework, reason="needs the extra 'frameworks'")
+    blocks = dict(code_blocks(FRAMEWORKS[framework]))
+    (tmp_path / "pyproject.toml").write_text(blocks.get("toml", ""))
+    result = run_pytest(blocks["python"], "-W", "default")  # their warnings are not ours
+    assert f" {blocks['python'].count('def test_')} passed" in result.stdout, result.stdout
+    assert result.returncode == 0, result.stdout
 
 
 def test_the_declaration_of_a_dependency_names_the_project_and_its_extras() -> None:

@@ -17,5 +17,5 @@
     clients/          the exercises in which students write a client
     algorithms/       the exercises in which they write a failover monitor, or Raft
 
-docs/exercises.md is the guide for students, and docs/lecturers.md for lecturers.
+docs/course.md is the guide for students, and docs/lecturers.md for lecturers.
 """

@@ -6,7 +6,7 @@ It starts without environment variables and ``site-packages``, in an empty direc
 is also confined: it can compute and read the standard library, and nothing else.
 
 Where the system allows it, the limits do not count real time, so a busy machine fails nobody.
-docs/lecturers.md says what the isolation does not stop.
+docs/reference/teaching.md says what the isolation does not stop.
 """
 
 import contextlib

@@ -1,7 +1,7 @@
 """Exercises: their file format, their checks and points, and the files that a student starts from.
 
 An exercise is one TOML file, and contains no code. Its name is that of the file. The dataclasses
-here define the keys; docs/own-exercises.md describes them with examples.
+here define the keys; docs/reference/teaching.md describes them.
 """
 
 import ast

@@ -3,7 +3,7 @@
     {"process": 0, "type": "invoke", "f": "cas", "value": [3, 4]}
     {"process": 0, "type": "ok", "f": "cas", "value": [3, 4]}
 
-docs/histories.md describes the keys.
+docs/reference/lab.md describes the keys.
 """
 
 import json

@@ -1,52 +1,20 @@
-"""The files and commands in the guides work as shown, and a course can add exercises."""
+"""The plan for a term is complete, and a course can add exercises."""
 
 import re
-import shlex
 import shutil
 from pathlib import Path
 
 import pytest
 
-from pyredis.base import system
 from pyredis.course.exercises.library import CATALOG
 from pyredis.tools.lab import main
 from tests.course.exercises.answers import ANSWERS
 from tests.support import ROOT
-from tests.support.transcripts import commands, matches_lab_output
-
-BLOCK = re.compile(r'^```(\w+)(?: title="(.*?)")?\n(.*?)^```', re.MULTILINE | re.DOTALL)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "names", [("exercises.md",), ("lecturers.md", "own-exercises.md")], ids=" ".join
-)
-@pytest.mark.slow
-def test_the_guide_shows_what_happens(
-    names: tuple[str, ...],
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    monkeypatch.chdir(tmp_path)
-    blocks = BLOCK.findall("".join((ROOT / "docs" / name).read_text("utf-8") for name in names))
-    assert len(blocks) > 5
-    for language, file, text in blocks:
-        if file:
-            Path(file).parent.mkdir(parents=True, exist_ok=True)
-            Path(file).write_text(text)
-            continue
-        assert language == "console"
-        [(command, shown)] = commands(text)
-        if "--real" in command and not (system.IS_LINUX and shutil.which("redis-server")):
-            continue
-        assert main(shlex.split(command.removeprefix("pyredis lab "))) in (0, 1)
-        printed = capsys.readouterr().out
-        assert matches_lab_output(shown, printed), f"{command}\n{printed}"
 
 
 def test_the_plan_for_a_term_has_every_exercise_and_only_existing_pitfalls() -> None:
-    rows = re.findall(r"(?m)^\| \d+ \|.*", (ROOT / "docs/lecturers.md").read_text("utf-8"))
+    page = (ROOT / "docs/reference/teaching.md").read_text("utf-8")
+    rows = re.findall(r"(?m)^\| \d+ \| \d.*", page)  # a week, and its lessons
     pitfalls, exercises = (
         {name for row in rows for name in re.findall(r"`(.*?)`", row.split("|")[column])}
         for column in (3, 4)

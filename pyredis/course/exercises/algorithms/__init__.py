@@ -4,5 +4,5 @@
     failover/            the grader of own-failover
     raft/                the grader of own-raft
 
-docs/algorithm-projects.md is the guide for students.
+docs/projects.md is the guide for students.
 """

@@ -13,6 +13,6 @@ these calls. The functions reach the servers through the module ``lab``. In read
     exercise.py         the keys of an exercise's file, and the task that a student reads
     runs.py             simulated runs, shrinking and marks
 
-``testbed/client_run.py`` runs the same sessions against real processes. docs/exercises.md is the
+``testbed/client_run.py`` runs the same sessions against real processes. docs/course.md is the
 guide for students.
 """
