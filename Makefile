@@ -118,8 +118,9 @@ test: $(VENV)/.dev  ## test the server, with nothing but Python; another tier: m
 test-long: $(VENV)/.frameworks $(VENV)/.release  ## run the server's long jobs, for about two hours; other groups: ARGS=--list
 	@$(BIN)/python -m tests.long $(ARGS)
 
-rewrite: $(VENV)/.dev  ## record the expected output of transcripts again; review it with git diff
+rewrite: $(VENV)/.dev  ## record the transcripts and draw the chapters' pictures again; review them with git diff
 	REWRITE=1 $(BIN)/python $(PYTEST) tests/test_reports.py tests/*/test*_transcripts.py \
+	    tests/test_chapters.py::test_the_pictures_are_current \
 	    tests/course/test_list_of_lessons.py
 
 style: $(VENV)/.style  ## check style, types, import contracts and tidiness
