@@ -9,7 +9,14 @@ import pytest
 
 from pyredis.local import free_port
 from tests.support import ROOT
-from tests.support.transcripts import Shell, code_blocks, matches, matches_lab_output, run_page
+from tests.support.transcripts import (
+    Shell,
+    code_blocks,
+    commands,
+    matches,
+    matches_lab_output,
+    run_page,
+)
 
 # The pages that have transcripts, with the programs that they need.
 TRANSCRIPTS = {
@@ -64,21 +71,23 @@ def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
         shutil.copy(ROOT / name, tmp_path / name, follow_symlinks=False)
     text = (ROOT / "README.md").read_text()
     blocks = [block for _, block in code_blocks(text)]
-    start, tests, client, activate, group, wrapped, test, run_test, failure, lab = blocks
+    start, tests, install, test, run_test, group, scenario, lab = blocks
     assert f"step {tests.strip()} " in (ROOT / ".ci/run").read_text()
     port = free_port()
-    (tmp_path / "client.py").write_text(client.replace("Redis()", f"Redis(port={port})"))
-    (tmp_path / "test_orders.py").write_text(test)
+    (tmp_path / "test_session.py").write_text(test)
+    (tmp_path / "partition.txt").write_text(scenario)
+    activate = "source .venv/bin/activate && "
     # The variables of the make that runs this test must not reach the one that it starts.
     with Shell(tmp_path, PYTHONPATH="", MAKEFLAGS="", ARGS="", TMPDIR=str(tmp_path)) as shell:
         shell.run("make .venv/.run")  # so that the installation does not count as a slow start
-        shell.run(f"{start.strip()} PORT={port} &")
-        shell.run(".venv/bin/python client.py", "b'hello'\n")
+        shell.run(activate + install.replace("/path/to/pyredis", str(tmp_path)))
+        for command, shown in commands(run_test + lab):
+            shell.run(activate + command, shown)
+        assert (tmp_path / "partition.html").stat().st_size > 100_000
         try:
-            assert "Group mymaster" in shell.run(f"set -e\n{activate}{group}")
+            for command, shown in commands(group):  # On real processes, the times vary.
+                shell.run(activate + command, re.sub(r"[\d.]+ m?s\b|\d", "...", shown))
         finally:
             shell.run(".venv/bin/pyredis up stop || true")
-        shell.run(f"set -e\n{activate}{wrapped}", "PONG\n")
-        shell.run(f"set -e\n{activate}{run_test}", f"...\n{failure}...\n")
-        shell.run(f"set -e\n{activate}{lab}")
-        assert (tmp_path / "failover.html").stat().st_size > 100_000
+        shell.run(f"{start.strip()} PORT={port} &")
+        shell.run(f".venv/bin/pyredis cli -p {port} PING", "PONG\n")

@@ -1,6 +1,7 @@
-"""Draw the pictures of the README and the manual again: ``python docs/site/pictures.py``.
+"""Draw the README's animation and the manual's screenshots again.
 
-The lab's page draws them, so this needs the extra ``browser`` and Chromium.
+Run ``python docs/site/pictures.py``. The lab's page draws them, so this needs
+ the extra ``browser`` and Chromium.
 """
 
 import shutil
@@ -12,6 +13,7 @@ from pathlib import Path
 from playwright.sync_api import Page, sync_playwright
 
 from pyredis.course.web.api import with_course
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.counterfactual import add_causes
 from pyredis.lab.story.format import Story
@@ -43,7 +45,10 @@ def export(page: Page, story: Story, moment: str, call: str) -> str:
 
 def draw_stories(page: Page) -> None:
     """Write ``failover.svg``, ``election.svg`` and ``stage.png``."""
-    story = record(read_scenario(str(DOCS / "failover.txt"))[1], seed=1).story
+    readme = (DOCS.parent / "README.md").read_text("utf-8")
+    scenario = readme.partition('title="partition.txt"\n')[2].partition("```")[0]
+    scenario += "title A failover behind a partition\nview streams votes epochs\n"
+    story = record(parse_scenario(scenario), seed=1).story
     film = export(page, story, "t=3", "film(3e6, 22e6)")
     (DOCS / "failover.svg").write_text(film, encoding="utf-8")
 

@@ -93,7 +93,7 @@ LISTED_PATH = re.compile(r"(?m)^ +([\w/]+(?:\.py|/))  ")  # in the list of a pac
 PLACEHOLDER = re.compile(r"\b(NAME|STUDENT)\b")
 # By document: the paths in it that are not those of this repository.
 FOREIGN_PATHS = {
-    "README.md": {"test_orders.py"},
+    "README.md": {"test_session.py"},
     "compat/release/dist.py": {"dist/"},
     "docs/lecturers.md": {"lessons/", "pitfalls/", "exercises/"},
     "docs/own-lessons.md": {"readonly.md", "lessons/"},
