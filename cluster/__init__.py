@@ -1,6 +1,7 @@
 """Redis Cluster: slots, gossip and elections.
 
-README.md explains the algorithm. Read ``rules/`` first; each folder lists its files.
+docs/chapters/slots.md and docs/chapters/gossip.md explain the algorithms.
+Read ``rules/`` first; each folder lists its files.
 
     rules/            the algorithm, as functions of a node's view
     model/            that view, the messages, and the decisions

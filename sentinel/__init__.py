@@ -1,6 +1,7 @@
 """Sentinel: detects a failed primary and replaces it.
 
-README.md explains the algorithm. Read ``rules/`` first; each folder lists its files.
+docs/chapters/sentinel.md explains the algorithm. Read ``rules/`` first; each folder lists its
+files.
 
     rules/            the algorithm, as functions of a ``Group``
     model/            the state, the input and the output

@@ -88,8 +88,6 @@ nav:
           - chapters/slots.md
           - chapters/gossip.md
           - chapters/raft.md
-          - failover.md
-          - tour.md
       - Practice:
           - course.md
           - lessons.md
@@ -110,10 +108,10 @@ nav:
           - search.md
           - limits.md
       - The protocols:
-          - Replication: repository/pyredis/replication/README.md
-          - Sentinel: repository/sentinel/README.md
-          - The cluster: repository/cluster/README.md
-          - Raft: repository/pyredis/raft/README.md
+          - Replication: reference/replication.md
+          - Sentinel: reference/sentinel.md
+          - The cluster: reference/cluster.md
+          - Raft: reference/raft.md
       - Running servers:
           - reference/command-line.md
           - reference/tools.md

@@ -519,7 +519,7 @@ class Settings:
         default=True, note="A primary that has lost data in a restart takes it back from a replica."
     )
 
-    # Raft (pyredis only: see raft/README.md)
+    # Raft (pyredis only: see docs/reference/raft.md)
     raft_nodes: tuple[str, ...] = special(
         Members(),
         (),

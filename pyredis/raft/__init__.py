@@ -1,6 +1,6 @@
 """Raft: a group of servers that loses no acknowledged write.
 
-README.md explains the promise and the algorithm. In reading order:
+docs/chapters/raft.md explains the algorithm. In reading order:
 
     rules.py                 the algorithm: Figure 2 of the paper
     messages.py              its requests and replies

@@ -1,6 +1,6 @@
 """Keeps the data of replicas identical to that of their primary.
 
-README.md has the terms. The first four files are the algorithm:
+docs/chapters/replication.md explains the terms. The first four files are the algorithm:
 
     history.py               replication IDs and offsets; the rule for accepting a partial resync
     backlog.py               the end of the stream, kept for replicas that reconnect

@@ -14,7 +14,8 @@ A rule is a function of a ``Group``, whose methods record and report the decisio
     reconfigure.py    correcting servers outside a failover
     tilt.py           TILT mode
 
-README.md has the bugs of Redis that are not reproduced. These differences are harmless:
+docs/reference/differences.md has the bugs of Redis that are not reproduced.
+These differences are harmless:
 
 - A candidate's vote requests leave before it writes its file. The write takes longer here, and
   peers would become rivals meanwhile. ``epochs.begin`` says why this order is safe.

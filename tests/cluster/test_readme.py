@@ -1,4 +1,4 @@
-"""The README matches the code: diagrams, files and functions."""
+"""The README and the reference match the code: diagrams, files and functions."""
 
 import re
 from enum import Enum
@@ -7,6 +7,7 @@ from pathlib import Path
 from pyredis import cluster
 from pyredis.cluster.model import failover
 from pyredis.cluster.rules import health
+from tests.support import ROOT
 from tests.support.reading_order import unlisted_or_missing
 
 PATH = Path(cluster.__file__).with_name("README.md")
@@ -31,11 +32,9 @@ def test_the_reading_order_lists_exactly_the_existing_files() -> None:
     assert not unlisted_or_missing(PATH.parent), "update the list in the folder's __init__.py"
 
 
-def test_the_functions_and_links_in_the_readme_exist() -> None:
-    folder = Path(cluster.__file__).parent
-    functions = re.findall(r"\]\(([\w/]+\.py)\): `(\w+)`", README)
+def test_the_functions_in_the_reference_exist() -> None:
+    page = ROOT / "docs/reference/cluster.md"
+    functions = re.findall(r"\]\(([\w./]+\.py)\): `(\w+)`", page.read_text())
     assert functions
     for path, name in functions:
-        assert f"\ndef {name}(" in (folder / path).read_text(), name
-    for path in re.findall(r"\]\((?!https:)(\w[^)#]*)", README):
-        assert (folder / path).exists(), path
+        assert f"\ndef {name}(" in (page.parent / path).read_text(), name

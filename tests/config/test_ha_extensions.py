@@ -59,10 +59,11 @@ def test_each_module_is_registered_under_its_own_name(package: str) -> None:
 
 
 @pytest.mark.parametrize("package", EXTENSIONS)
-def test_each_extension_has_a_scenario_and_a_row_in_the_readme(package: str) -> None:
-    readme = (ROOT / package / "README.md").read_text()
-    rows = re.findall(r"(?m)^\| `([\w-]+)` ", readme.partition("\n## Extensions")[2])
+def test_each_extension_has_a_scenario_and_a_row_in_the_reference(package: str) -> None:
+    page = f"docs/reference/{package}.md"
+    reference = (ROOT / page).read_text()
+    rows = re.findall(r"(?m)^\| `([\w-]+)` ", reference.partition("\n## Extensions")[2])
     for extension in EXTENSIONS[package]:
         scenario = f"pyredis/lab/scenarios/{package}-extensions/{extension.name}.txt"
         assert (ROOT / scenario).exists(), f"add the scenario {scenario}"
-        assert extension.name in rows, f"add it to the table of extensions in {package}/README.md"
+        assert extension.name in rows, f"add it to the table of extensions in {page}"

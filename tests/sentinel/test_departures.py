@@ -1,4 +1,4 @@
-"""The harm that some of the README's differences from Redis prevent.
+"""The harm that some of the documented differences from Redis prevent.
 
 Each test runs one situation twice: with our rule, and with Redis' behavior in its place. The other
 differences have their tests beside the rules that they change.

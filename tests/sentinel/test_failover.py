@@ -379,10 +379,10 @@ def test_every_vote_is_on_disk_before_it_is_sent() -> None:
 
 
 def diagram() -> str:
-    """Return ``TRANSITIONS`` as the Mermaid diagram that the README shows."""
-    lines = ["stateDiagram-v2"]
+    """Return ``TRANSITIONS`` as the README lists them."""
+    lines = []
     for state, arrows in TRANSITIONS.items():
-        lines += [f"    {state.value} --> {to.value}: {by.value}" for by, to in arrows.items()]
+        lines += [f"{state.value} -> {to.value}: {by.value}" for by, to in arrows.items()]
     return "\n".join(lines)
 
 
@@ -390,7 +390,7 @@ def test_the_transition_table_is_complete() -> None:
     """Every failover state can be reached and left, and the diagram shows all transitions."""
     reached = {after for moves in TRANSITIONS.values() for after in moves.values()}
     assert reached == set(State) == set(TRANSITIONS)
-    assert diagram().count("-->") == sum(map(len, TRANSITIONS.values()))
+    assert diagram().count("->") == sum(map(len, TRANSITIONS.values()))
     assert diagram() in (ROOT / "sentinel" / "README.md").read_text()
 
 

@@ -1,6 +1,6 @@
 """Each attribute that Sentinel's safety depends on is assigned in only one module.
 
-Also, the README names only code that exists.
+Also, the reference names only code that exists.
 """
 
 import ast
@@ -58,9 +58,10 @@ def test_the_reading_order_lists_every_module() -> None:
     assert not unlisted_or_missing(PACKAGE), "update the list in the folder's __init__.py"
 
 
-def test_the_readme_names_rules_that_exist() -> None:
+def test_the_reference_names_rules_that_exist() -> None:
     rules = "|".join(path.stem for path in (PACKAGE / "rules").glob("[a-z]*.py"))
-    named = re.findall(rf"`({rules})\.(?!py`)(\w+)`", (PACKAGE / "README.md").read_text())
+    reference = (ROOT / "docs/reference/sentinel.md").read_text()
+    named = re.findall(rf"`({rules})\.(?!py`)(\w+)`", reference)
     assert len(named) > 10
     for module, function in named:
         assert hasattr(importlib.import_module(f"pyredis.sentinel.rules.{module}"), function)

@@ -1,6 +1,11 @@
-"""The functions of docs/tour.md have the lines that it quotes, and are called in its order."""
+"""The chapters agree with the code and with the lab.
+
+Their excerpts are lines of the functions that they name, and their walks through the code have the
+order of a real run. Their pictures, their output and their bold numbers are those of the lab.
+"""
 
 import ast
+import importlib
 import re
 import socket
 import sys
@@ -15,14 +20,13 @@ from pyredis.lab.simulator import Runner
 from pyredis.tools.lab.files import read_scenario
 from tests.raft.simulation import TIMEOUT_US, Group
 from tests.support import ROOT, EngineClient, Listener, calls
+from tests.support.transcripts import code_blocks, compare, run_page
 
-pytestmark = [pytest.mark.slow, pytest.mark.ci]
+pytestmark = pytest.mark.slow
 
-TOURS = {
-    section.partition("\n")[0]: section
-    for section in (ROOT / "docs/tour.md").read_text("utf-8").split("\n## ")
-}
-SET_TOUR = "One SET, from socket to replica"
+PICTURES = ROOT / "docs/pictures"
+CHAPTERS = {page.stem: page.read_text("utf-8") for page in sorted(ROOT.glob("docs/chapters/*.md"))}
+FUNCTION = r"\[`([\w.]+)`\]\(\.\./\.\./([\w/]+\.py)\)"
 EVICTION = """
 nodes n1 n2
 config n2: replicaof {n1}
@@ -33,8 +37,7 @@ at 3s n1: SETRANGE old 3000000 x
 at 4s n1: EVAL "redis.call('SET', 'new', string.rep('x', 6000000))" 0
 end 5s
 """
-[NAME] = re.findall(r"lab run (\S+)", TOURS["One failover"])
-FAILOVER, _ = read_scenario(NAME)
+FAILOVER, _ = read_scenario("first-failover")
 CLUSTER_FAILOVER, _ = read_scenario("cluster-failover")
 SLOT_MOVE = """
 cluster 3 x 1
@@ -56,15 +59,16 @@ end 4s
 """
 
 
-def stops(text: str) -> list[str]:
-    """Return the function with which each numbered step begins."""
-    found = re.findall(r"(?m)^\d+\. \[`([\w.]+)`\]\(\.\./(.*?)\)", text)
-    assert 0 < len(found) == len(re.findall(r"(?m)^\d+\. ", text)) <= 16
+def walk(chapter: str, subject: str) -> list[str]:
+    """Return the functions of the section "Follow SUBJECT through the code", in their order."""
+    section = CHAPTERS[chapter].partition(f"\n## Follow {subject} through the code\n")[2]
+    found = re.findall(rf"(?m)^\d+\. {FUNCTION}", section.partition("\n## ")[0])
+    assert found
     return [f"{path}::{name}" for name, path in found]
 
 
 def source_of(function: str) -> str:
-    """Return the text of a function that ``stops`` has named."""
+    """Return the text of a function that is named as in ``walk``."""
     path, _, name = function.partition("::")
     text = (ROOT / path).read_text("utf-8")
     node = ast.parse(text)
@@ -88,13 +92,55 @@ def is_quoted_from(excerpt: str, source: str) -> bool:
     return True
 
 
-@pytest.mark.parametrize("title", [title for title in TOURS if title.startswith("One ")])
-def test_each_step_quotes_its_function(title: str) -> None:
-    _, *steps = re.split(r"(?m)^\d+\. ", TOURS[title])
-    for function, step in zip(stops(TOURS[title]), steps, strict=True):
-        [excerpt] = re.findall(r"(?s)```python\n(.+?) *```", step)
-        assert len(excerpt.splitlines()) <= 5, function
-        assert is_quoted_from(excerpt, source_of(function)), f"{function} no longer has\n{excerpt}"
+@pytest.mark.ci
+@pytest.mark.parametrize("chapter", CHAPTERS)
+def test_each_excerpt_is_from_the_function_that_is_named_before_it(chapter: str) -> None:
+    text = CHAPTERS[chapter]
+    excerpts = [*re.finditer(r"(?ms)^```python\n(.+?)^```", text)]
+    assert excerpts
+    for excerpt in excerpts:
+        name, path = re.findall(FUNCTION, text[: excerpt.start()])[-1]
+        source = source_of(f"{path}::{name}")
+        assert is_quoted_from(excerpt[1], source), f"{name} no longer has\n{excerpt[1]}"
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("chapter", CHAPTERS)
+def test_the_pictures_are_current(chapter: str) -> None:
+    drawings = importlib.import_module(f"docs.site.drawings.{chapter}").PICTURES
+    by_file = {f"{chapter}-{draw.__name__.replace('_', '-')}.svg": draw for draw in drawings}
+    for name, draw in by_file.items():
+        compare(PICTURES / name, draw().svg())
+    shown = re.findall(r"\]\(\.\./pictures/(.*?)\)", CHAPTERS[chapter])
+    assert {*shown} == {*by_file} == {path.name for path in PICTURES.glob(f"{chapter}-*")}
+
+
+def unfounded_numbers(text: str, labels: str) -> list[str]:
+    """Return the bold numbers of a text that neither its output nor the labels have."""
+    evidence = labels + "".join(block for kind, block in code_blocks(text) if kind == "console")
+    bold = re.findall(r"\*\*(\d[\d.]*(?: m?s)?)\*\*", text)
+    return [number for number in bold if not re.search(rf"(?<![\d.]){number}\b", evidence)]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("chapter", CHAPTERS)
+def test_each_bold_number_is_in_a_picture_or_in_the_output(chapter: str) -> None:
+    pictures = (path.read_text("utf-8") for path in PICTURES.glob(f"{chapter}-*"))
+    labels = "\n".join(re.findall(r">([^<>]*)</text>", "".join(pictures)))
+    assert not unfounded_numbers(CHAPTERS[chapter], labels)
+
+
+def test_a_stale_number_is_found() -> None:
+    text = "**38**, **2.4 s**, **3**, **4 s**, **12**\n```console\nfor 2.4 s\n```\n"
+    assert unfounded_numbers(text, "38 lost, 112 kept") == ["3", "4 s", "12"]
+
+
+@pytest.mark.needs("bash")
+@pytest.mark.timeout(400)
+@pytest.mark.parametrize("chapter", CHAPTERS)
+def test_the_commands_print_what_is_shown(chapter: str, tmp_path: Path) -> None:
+    without_excerpts = re.sub(r"(?ms)^```python\n.+?^```", "", CHAPTERS[chapter])
+    assert run_page(without_excerpts, tmp_path) >= 2
 
 
 def test_a_stale_excerpt_is_found() -> None:
@@ -115,34 +161,38 @@ def first_calls(called: list[str], first: str, event: str) -> list[str]:
     return [*dict.fromkeys(called[start:])]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
-    ("title", "scenario", "event"),
+    ("chapter", "subject", "scenario", "event"),
     [
-        ("One eviction", EVICTION, "Evictor._evict_key"),
-        ("One failover", FAILOVER, "start"),
-        ("One failover in a cluster", CLUSTER_FAILOVER, "set_health"),
-        ("One slot's move", SLOT_MOVE, "setslot"),
-        ("One atomic move", ATOMIC_MOVE, "Target._begin_attempt"),
+        ("memory", "an eviction", EVICTION, "Evictor._evict_key"),
+        ("sentinel", "a failover", FAILOVER, "start"),
+        ("gossip", "a failover", CLUSTER_FAILOVER, "set_health"),
+        ("slots", "a move by keys", SLOT_MOVE, "setslot"),
+        ("slots", "an atomic move", ATOMIC_MOVE, "Target._begin_attempt"),
     ],
     ids=["eviction", "failover", "cluster", "slot", "atomic move"],
 )
-def test_a_simulated_run_takes_the_tour(title: str, scenario: str, event: str) -> None:
-    tour = stops(TOURS[title])
+def test_a_simulated_run_takes_the_walk(
+    chapter: str, subject: str, scenario: str, event: str
+) -> None:
+    steps = walk(chapter, subject)
     called: list[str] = []
-    with calls.tracing(tour, called.append):
+    with calls.tracing(steps, called.append):
         assert Runner().run(parse_scenario(scenario), 1).succeeded
-    assert first_calls(called, tour[0], event) == tour
+    assert first_calls(called, steps[0], event) == steps
 
 
-def test_a_write_in_a_raft_group_takes_the_tour() -> None:
-    tour = stops(TOURS["One write that cannot be lost"])
+@pytest.mark.ci
+def test_a_write_in_a_raft_group_takes_the_walk() -> None:
+    steps = walk("raft", "a write")
     called: list[str] = []
     group = Group(seed=1)
     group.run(3 * TIMEOUT_US)
-    with calls.tracing(tour, called.append):
+    with calls.tracing(steps, called.append):
         group.leaders()[0].ask([b"SET", b"greeting", b"hello"], lambda reply: None)
         group.run(TIMEOUT_US)
-    assert first_calls(called, tour[0], "Raft.on_command") == tour
+    assert first_calls(called, steps[0], "Raft.on_command") == steps
 
 
 def traced_server(functions: list[str], output: Path) -> local.LocalServer:
@@ -155,16 +205,14 @@ def calls_in(output: Path) -> list[str]:
     return output.read_text().split()
 
 
-def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
-    text = TOURS[SET_TOUR]
-    # The step that has these words is the replica's first.
-    beginning, _, _ = text.partition("**on the replica**")
-    *primary_tour, _ = stops(beginning)
-    replica_tour = stops(text)[len(primary_tour) :]
+@pytest.mark.ci
+def test_a_set_on_real_processes_takes_the_walk(tmp_path: Path) -> None:
+    steps = walk("requests", "a write")
+    primary_steps, replica_steps = steps[:13], steps[13:]
     primary_output = tmp_path / "primary"
     replica_output = tmp_path / "replica"
-    primary = traced_server(primary_tour, primary_output)
-    replica = traced_server(replica_tour, replica_output)
+    primary = traced_server(primary_steps, primary_output)
+    replica = traced_server(replica_steps, replica_output)
     with primary, replica:
         primary.call("SET", "other", "x")  # the replica loads this key from the snapshot
         replica.call("REPLICAOF", *primary.address)
@@ -179,31 +227,33 @@ def test_a_set_on_real_processes_takes_the_tour(tmp_path: Path) -> None:
         local.wait_until(lambda: replica.call("GET", "greeting"), 60, "the replica has the key")
 
     on_replica = calls_in(replica_output)[replica_setup_calls:]
-    assert first_calls(on_replica, replica_tour[0], "set_") == replica_tour
+    assert first_calls(on_replica, replica_steps[0], "set_") == replica_steps
 
     # The batch may begin with another request, such as the replica's acknowledgment. So the steps
     # of the SET are counted from the call of the parser that reads it.
     on_primary = calls_in(primary_output)[primary_setup_calls:]
-    batch, parser, *later_steps = primary_tour
+    batch, parser, *later_steps = primary_steps
     assert first_calls(on_primary, batch, "set_")[:2] == [batch, parser]
     from_parser = [each for each in first_calls(on_primary, parser, "set_") if each != batch]
     assert from_parser == [parser, *later_steps]
 
 
+@pytest.mark.ci
 def test_an_ordinary_request_takes_the_shortcut(client: EngineClient) -> None:
-    [(name, path)] = re.findall(r"\[`(\w+)`\]\(\.\./(.*?)\)", TOURS["The shortcut"])
+    name, path = re.findall(FUNCTION, CHAPTERS["requests"])[-1]
     shortcut = f"{path}::{name}"
-    tour = stops(TOURS[SET_TOUR])
+    steps = walk("requests", "a write")
     called: list[str] = []
     client("SET", "other", "x")  # the first use of a command takes the general path
     client.engine.feeds.append(Listener(lambda commands: None))
     client.engine.update_observers()
-    with calls.tracing([shortcut, *tour], called.append):
+    with calls.tracing([shortcut, *steps], called.append):
         client("SET", "greeting", "hello")
-    handler_steps = tour[5:8]  # steps 6 to 8, from ``set_`` to ``Database.changed``
+    handler_steps = steps[5:8]  # steps 6 to 8, from ``set_`` to ``Database.changed``
     assert called == [shortcut, *handler_steps]
 
 
+@pytest.mark.ci
 def test_no_request_takes_the_shortcut_while_a_monitor_is_connected(client: EngineClient) -> None:
     called: list[str] = []
     client.another()("MONITOR")
