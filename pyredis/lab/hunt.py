@@ -98,7 +98,7 @@ def decision_points(story: Story, start_us: int, end_us: int) -> list[int]:
         if event["type"] == "fault":
             points.add(event["time"])  # an added line runs after this one
             seen.clear()
-        elif event["major"] and "rule" in event:
+        elif event["major"] and "rule" in event and "clears" not in event:
             if event["rule"] not in seen:
                 points.add(event["time"] + 1)
             seen.add(event["rule"])

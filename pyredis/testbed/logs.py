@@ -29,11 +29,12 @@ _AT: Final = r"(?P<{}>\S+ \d+)"  # a host and a port, as the field with the give
 _GROUP: Final = rf"master (?P<group>\S+) {_AT.format('member')}"
 _MEMBER: Final = rf"\S+ \S+ {_AT.format('member')} @ (?P<group>\S+)"
 _DOWN: Final = "marked {member} as down (SDOWN)"
+_UP: Final = "no longer saw {member} as down (end of SDOWN)"
 _DECISIONS: Final = (
     _Decision(rf"\+sdown {_GROUP}$", "MarkedSdown", _DOWN),
     _Decision(rf"\+sdown {_MEMBER}", "MarkedSdown", _DOWN),
-    _Decision(rf"-sdown {_GROUP}$", "ClearedSdown", "saw {member} answer again"),
-    _Decision(rf"-sdown {_MEMBER}", "ClearedSdown", "saw {member} answer again"),
+    _Decision(rf"-sdown {_GROUP}$", "ClearedSdown", _UP),
+    _Decision(rf"-sdown {_MEMBER}", "ClearedSdown", _UP),
     _Decision(
         rf"\+odown {_GROUP} #quorum \d+/(?P<quorum>\d+)",
         "MarkedOdown",

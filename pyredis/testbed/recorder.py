@@ -137,17 +137,21 @@ class LiveRecorder(StoryBuilder):
         return []
 
     def _thin_out(self) -> None:
-        """In the older half of the states, merge every second sample into its node's next one."""
+        """In the older half of the states, merge every second sample into its node's next one.
+
+        The last sample before any other change stays, since it says where a stream has ended.
+        """
         half = len(self._changes) // 2
         kept = []
         samples: dict[str, StateChange] = {}  # by node: one that waits for the next change
         for change in self._changes[:half]:
-            if earlier := samples.pop(change["node"], None):
+            earlier = samples.pop(change["node"], None)
+            if not change["set"].keys() <= _SAMPLED:
+                kept += [earlier, change] if earlier else [change]
+            elif earlier:
                 kept.append(change | {"set": earlier["set"] | change["set"]})
-            elif change["set"].keys() <= _SAMPLED:
-                samples[change["node"]] = change
             else:
-                kept.append(change)
+                samples[change["node"]] = change
         self._changes[:half] = sorted([*kept, *samples.values()], key=lambda each: each["time"])
         # If little could be merged, the next attempt waits until there are some more changes.
         self._samples_max = max(_SAMPLES_MAX, len(self._changes) + _SAMPLES_MAX // 10)

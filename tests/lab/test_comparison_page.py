@@ -7,7 +7,7 @@ import pytest
 
 from pyredis.lab.story.format import loads
 from pyredis.tools.lab import main
-from tests.lab.pages import UNREADABLE, Open
+from tests.lab.pages import UNREADABLE, Open, click, now
 
 pytestmark = pytest.mark.needs("chromium")
 
@@ -73,10 +73,31 @@ def test_each_difference_is_named_on_both_sides(show: Open, tmp_path: Path) -> N
         assert sides(show(usual, changed)) == [right, left]
 
 
-def test_the_order_of_two_settings_is_a_difference(show: Open, tmp_path: Path) -> None:
+def test_an_overridden_value_is_not_listed(show: Open, tmp_path: Path) -> None:
     one = saved(tmp_path, GROUP, "--set rate=5 --set rate=9")
     other = saved(tmp_path, GROUP, "--set rate=9 --set rate=5")
-    assert sides(show(one, other))[0] == ["“set rate 5” before “set rate 9”"]
+    assert sides(show(one, other)) == [["rate 9"], ["rate 5"]]
+    slower = f"{GROUP}set down-after 2s\n"
+    page = show(saved(tmp_path, slower), saved(tmp_path, slower, "--set down-after=3s"))
+    assert sides(page) == [["down-after 2s"], ["down-after 3s"]]
+
+
+def test_the_order_of_two_lines_is_a_difference(show: Open, tmp_path: Path) -> None:
+    lines = ["config n1: hz 20\n", "config n1: hz 30\n"]
+    one, other = (saved(tmp_path, GROUP + "".join(order)) for order in (lines, lines[::-1]))
+    assert sides(show(one, other))[0] == ["“config n1: hz 20” before “config n1: hz 30”"]
+
+
+def test_the_inspector_names_its_run_and_the_start_is_no_difference(
+    show: Open, tmp_path: Path
+) -> None:
+    text = f"{GROUP}set repl-diskless-sync-delay 0\n".replace("end 2s", "end 4s")
+    page = show(saved(tmp_path, text), saved(tmp_path, text, "--seed 2"))
+    assert page.inner_text(".subject strong") == "First run: seed 1"
+    click(page, "Show the other")
+    assert page.inner_text(".subject strong") == "Second run: seed 2"
+    click(page, "First difference")
+    assert now(page)[0] > 1.5
 
 
 def test_a_story_without_the_users_words_is_compared_too(show: Open, tmp_path: Path) -> None:

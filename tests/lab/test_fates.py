@@ -1,7 +1,5 @@
 """The events that say what a start or a full sync has done to a server's data."""
 
-import re
-
 import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario
@@ -12,6 +10,7 @@ from tests.lab.samples import PAIR
 
 TEN_WRITES = "load w1 to a rate 5 until 3s\n"
 OURS = "set defaults pyredis\n"
+NO_SNAPSHOT = "it had not saved a snapshot yet"
 CRASH = "at 4s kill a\nat 4500ms start a\n"
 
 
@@ -29,7 +28,7 @@ def fates(story: Story) -> list[Event]:
         (
             TEN_WRITES + CRASH,
             [
-                "a came back empty, without its 10 acknowledged writes",
+                f"a came back empty, without its 10 acknowledged writes: {NO_SNAPSHOT}",
                 "b replaced its data with that of a, which is empty, and so erased its 10 "
                 "acknowledged writes",
             ],
@@ -37,14 +36,15 @@ def fates(story: Story) -> list[Event]:
         (
             f"{TEN_WRITES}at 2100ms a: SAVE\n{CRASH}",
             [
-                "a came back without 5 of its 10 acknowledged writes",
+                "a came back without 5 of its 10 acknowledged writes: its last snapshot was too "
+                "old",
                 "b replaced its data with that of a, and so erased 5 of its 10 acknowledged writes",
             ],
         ),
         (
             f"at 2s a: SET k v\n{CRASH}",
             [
-                "a came back empty, without its 1 key",
+                f"a came back empty, without its 1 key: {NO_SNAPSHOT}",
                 "b replaced its data with that of a, which is empty, and so erased its 1 key",
             ],
         ),
@@ -62,22 +62,21 @@ def fates(story: Story) -> list[Event]:
         (
             f'{TEN_WRITES}{OURS}set save ""\n{CRASH}',
             [
-                "a came back empty, without its 10 acknowledged writes",
+                "a came back empty, without its 10 acknowledged writes: it saves nothing to disk",
                 "a took its data back from b, and has 10 acknowledged writes",
             ],
         ),
         (
             f"{TEN_WRITES}{OURS}at 1900ms b: REPLICAOF NO ONE\nat 4s a: REPLICAOF b",
             [
-                "a kept the data that it was about to replace, as kept/1-CHECKSUM-dump.rdb",
+                "a put a copy of its old data into the folder kept/, which no client reads",
                 "a replaced its data with that of b, and so erased 6 of its 10 acknowledged writes",
             ],
         ),
     ],
 )
 def test_losses_and_recoveries_are_told(lines: str, expected: list[str]) -> None:
-    texts = [re.sub(r"-\w{8}-", "-CHECKSUM-", each["text"]) for each in fates(run(lines))]
-    assert texts == expected
+    assert [event["text"] for event in fates(run(lines))] == expected
 
 
 def test_the_state_at_an_erasure_shows_its_result() -> None:

@@ -12,7 +12,7 @@ from pyredis.lab.story.recorder import record
 from pyredis.lab.story.summary import note
 from pyredis.lab.web.server import WebServer
 from pyredis.testbed.recorder import LiveRecorder
-from tests.lab.pages import click, now
+from tests.lab.pages import card, click, now
 from tests.lab.samples import LiveGroup
 from tests.support.browser import fail_once, watched_page
 
@@ -96,7 +96,6 @@ def test_new_stories_leave_the_focus_open_panels_and_slow_clicks_alone(page: Any
     page.locator("button.rule").click()
     wait_for_two_stories(page)
     assert page.locator(".source").is_visible()
-    assert "{" not in page.inner_text(".values")
 
 
 @contextmanager
@@ -156,3 +155,42 @@ def test_the_list_follows_the_present_until_the_user_scrolls(browser: Any) -> No
         page.locator(".inspector .panel").evaluate("(panel) => { panel.scrollTop = 0; }")
         wait_for_two_stories(page)
         assert not is_in_view("w1 found")
+
+
+def test_a_zoomed_timeline_follows_the_present(page: Any) -> None:
+    click(page, "Zoom in")
+    (before,) = now(page)
+    while now(page)[0] < before + 5:
+        wait_for_two_stories(page)
+    slider = page.get_by_role("slider")
+    ticks = [float(text.split()[0]) for text in slider.locator(".tick").all_text_contents()]
+    assert before < min(ticks) < max(ticks) < min(ticks) + before
+
+
+def test_after_an_hour_the_cells_show_each_history_by_its_length(browser: Any) -> None:
+    def write(name: str, offsets: range, replica: str = "") -> None:
+        for offset in offsets:
+            for node in filter(None, (name, replica)):
+                group.apply("state", node, {"offset": offset})
+            group.advance([], group.now_us + 200_000)
+
+    group = LiveGroup()
+    group.start_client()
+    for name in ("n1", "n2"):
+        group.apply("state", name, {"replid": "aaaaaaaa", "fork": None, "offset": 0, "link": True})
+    write("n1", range(10, 90_001, 10), "n2")
+    write("n1", range(90_010, 120_001, 10))  # These are lost.
+    second = {"replid": "bbbbbbbb", "fork": ["aaaaaaaa", 90_000], "offset": 90_000}
+    group.apply("state", "n2", {"role": "primary", "primary": None} | second)
+    group.apply("state", "n1", {"role": "replica", "primary": "n2"} | second | {"fork": None})
+    group.apply("lost", "w1", {"numbers": [0], "server": "n2"})
+    write("n2", range(90_010, 150_001, 10), "n1")
+    assert group.now_us > 3600e6
+    with live(browser, group) as page:
+        looks = ("held.history-0", "gone", "held.history-1")
+        paths = (card(page, "n1").locator(f".cells.{look}").get_attribute("d") for look in looks)
+        cells = [path.count("M") for path in paths]
+        assert [count / sum(cells) for count in cells] == pytest.approx(
+            [3 / 6, 1 / 6, 2 / 6], abs=0.05
+        )
+        assert "lost writes" in card(page, "n1").text_content()

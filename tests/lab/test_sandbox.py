@@ -101,6 +101,8 @@ def test_clicks_become_a_file_that_runs_on_real_processes(sandbox: Open, tmp_pat
             card(page, other).click()
         wait_for_run(page, line)
         assert scenario(page).endswith(f"s {line}\n")
+        page.keyboard.press("ArrowLeft")  # At a chosen time, the steps are close together.
+        page.keyboard.press("ArrowRight")
         if line.startswith("delay"):
             assert page.locator(".pill.lag").text_content() == "+300 ms"
     with page.expect_download() as download:
@@ -246,21 +248,26 @@ def stepped_captions(page: Any) -> str:
     return "\n".join(seen)
 
 
+def positions(page: Any) -> list[str]:
+    return list(page.locator('.switches [aria-pressed="true"]:visible').all_inner_texts())
+
+
 def switch(page: Any, label: str, line: str) -> None:
-    page.get_by_role("radio", name=label, exact=True).click()
+    click(page, label)
     wait_for_run(page, line)
     page.wait_for_selector(".sandbox:not(.incomplete)")
-    assert page.get_by_role("radio", name=label, exact=True).is_checked()
+    assert label in positions(page)
 
 
 def test_a_crash_erases_the_replica_under_redis_rules_and_not_under_ours(sandbox: Open) -> None:
     page = sandbox(f"{PAIR}load w1 to a rate 5 until 3s\n")
-    assert page.locator(".switches label:has(:checked)").all_inner_texts() == ["Redis", "Snapshots"]
+    assert positions(page) == ["Redis", "Snapshots"]
     switch(page, "None", 'set save ""')
     choose(page, "a", "Crash and restart")
     wait_for_run(page, "at 5s kill aat 5.5s start a")
     story = stepped_captions(page)
-    assert "a came back empty, without its 10 acknowledged writes ['came back empty']" in story
+    assert "a came back empty, without its 10 acknowledged writes: it saves nothing" in story
+    assert "to disk ['came back empty']" in story
     assert "b replaced its data with that of a, which is empty" in story
     assert "'data erased'" in story
     assert page.locator('.card[data-node="b"] .strike').count() > 0
@@ -275,13 +282,13 @@ def test_a_crash_erases_the_replica_under_redis_rules_and_not_under_ours(sandbox
     assert page.locator('.link.move[data-ends="b a"]').count() == 1
     assert page.locator(".chip.harm").count() == 0
 
-    page.get_by_role("radio", name="Snapshots").click()
+    click(page, "Snapshots")
     page.locator(".event", has_text="a replayed its journal").click()
     assert "journal replayed" in card(page, "a").text_content()
     click(page, "Undo")
     click(page, "Undo")
     page.wait_for_selector(".chip.harm")
-    assert page.get_by_role("radio", name="Redis", exact=True).is_checked()
+    assert "Redis" in positions(page)
 
 
 def test_the_example_keeps_its_data_if_its_comment_is_followed(sandbox: Open) -> None:
@@ -292,4 +299,4 @@ def test_the_example_keeps_its_data_if_its_comment_is_followed(sandbox: Open) ->
     page.get_by_role("textbox", name="Scenario").fill(f"{scenario(page)}{line}")
     click(page, "Run")
     page.wait_for_selector(".sandbox:not(.incomplete, :has(.chip.harm)) .chip.passed")
-    assert page.get_by_role("radio", name="pyredis").is_checked()
+    assert "pyredis" in positions(page)

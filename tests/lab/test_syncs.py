@@ -62,7 +62,7 @@ FAILURES = {
         "config n1: maxclients 1; at 1s kill n2; load w to n1 rate 5 from 1100ms; at 2s start n2",
         "max number of clients",
     ),
-    "no link": (f"at 1s n1: REPLICAOF 10.9.9.9 6379; {RESTART}", "NOMASTERLINK"),
+    "no link": (f"at 1s n1: REPLICAOF 10.9.9.9 6379; {RESTART}", "not connected with my master"),
     "full disk": ("at 700ms fill-disk n2; at 1s restart n1", "could not be used .*No space left"),
 }
 OTHERS = {

@@ -229,5 +229,5 @@ def test_a_kept_copy_is_on_its_card(show: Open) -> None:
     steps = "at 2s b: REPLICAOF NO ONE\nat 3s a: SET k v\nat 4s a: REPLICAOF b"
     page = show(record(parse_scenario(f"{PAIR}set defaults pyredis\n{steps}"), 1).story)
     assert "kept" not in card(page, "a").text_content()
-    page.locator(".event", has_text="a kept the data").click()
-    assert "old data is in kept/" in card(page, "a").text_content()
+    page.locator(".event", has_text="a put a copy of its old data").click()
+    assert "a copy is in kept/" in card(page, "a").text_content()

@@ -59,10 +59,16 @@ _SENTENCES: Final = {
     ),
     "FailReceived": Sentence("learned from {sender_id} that {node_id} has failed", about="node_id"),
     "PfailCleared": Sentence(
-        "saw {node_id} answer again, after {flagged_ms:ms} of PFAIL", about="node_id"
+        "saw {node_id} answer again, after {flagged_ms:ms} of PFAIL",
+        is_major=True,
+        about="node_id",
+        clears=True,
     ),
     "FailCleared": Sentence(
-        "saw {node_id} answer again, after {flagged_ms:ms} of FAIL", about="node_id"
+        "saw {node_id} answer again, after {flagged_ms:ms} of FAIL",
+        is_major=True,
+        about="node_id",
+        clears=True,
     ),
     "ElectionScheduled": Sentence("scheduled an election in {delay_ms:ms} (rank {rank})"),
     "ElectionStarted": Sentence(

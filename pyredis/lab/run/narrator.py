@@ -49,6 +49,13 @@ class Sentence(NamedTuple):
     ends: PhaseName | Literal[""] = ""  # the phase of an outage that it ends
     about: str = ""  # the field with the node that it suspects, clears or replaces
     promotes: str = ""  # the field with the new primary; "self" if that is the deciding node
+    clears: bool = False  # it ends a suspicion, and is major only if that suspicion was
+    note: str = ""  # why the rule acts when it does, in whole sentences
+    by_reason: Mapping[str, Sentence] | None = None  # those that replace it for some reasons
+
+    def given(self, fields: Mapping[str, Any]) -> Sentence:
+        """Return the sentence for a decision with these fields."""
+        return (self.by_reason or {}).get(fields.get("reason", ""), self)
 
 
 class Requirement(NamedTuple):

@@ -38,6 +38,13 @@ if TYPE_CHECKING:
 HELLO_CHANNEL: Final = b"__sentinel__:hello"
 _IS_MASTER_DOWN: Final = "SENTINEL is-master-down-by-addr"
 
+_DEMOTION: Final = Sentence(
+    "told {server} to stop being a primary, and to follow {primary}",
+    is_major=True,
+    note="A Sentinel first waits 8 s, in case another one has just promoted that server. And it "
+    "looks only when the reply to an INFO arrives, every 10 s. pyredis' defaults skip this wait "
+    "for a primary that a failover has replaced.",
+)
 _SENTENCES: Final = {
     "MonitoringStarted": Sentence("began to monitor {primary} as {group}, with quorum {quorum}"),
     "GroupReset": Sentence("forgot the replicas and Sentinels of {group}"),
@@ -51,7 +58,10 @@ _SENTENCES: Final = {
         about="member",
     ),
     "ClearedSdown": Sentence(
-        "saw {member} answer again, after {down_ms:ms} of SDOWN", about="member"
+        "no longer saw {member} as down (end of [SDOWN](term:sdown))",
+        is_major=True,
+        about="member",
+        clears=True,
     ),
     "MarkedOdown": Sentence(
         "reached the [quorum](term:quorum) of {quorum} for {group} ([ODOWN](term:odown)), "
@@ -100,7 +110,9 @@ _SENTENCES: Final = {
         promotes="replica",
     ),
     "PrimarySwitched": Sentence("began to send clients to {new} instead of {old}"),
-    "ReconfigurationSent": Sentence("made {server} a replica of {primary}: {reason:words}"),
+    "ReconfigurationSent": Sentence(
+        "told {server} to follow {primary}: {reason:words}", by_reason={"WRONG_ROLE": _DEMOTION}
+    ),
 }
 
 _Code = explain.Requirement

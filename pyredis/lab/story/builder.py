@@ -58,6 +58,7 @@ class StoryBuilder:
         self._sources: dict[str, Source] = {}
         self._causes = CauseFinder(journal.events)
         self._suspicions: set[tuple[str, str]] = set()  # who suspects whom, since the last step
+        self._announced: dict[tuple[str, str], Event] = {}  # the suspicions that have not ended
         self._prints: deque[Event] = deque()
         # By node
         self._states: dict[str, dict[str, Any]] = {}
@@ -126,7 +127,7 @@ class StoryBuilder:
         """Record a decision. ``triggers`` are the IDs of its possible causes, the nearest first."""
         numbers = record["numbers"]
         # A decision that was read from a log may be of a type that the narrator does not know.
-        sentence = self._narrator.sentences.get(record["rule"], Sentence(""))
+        sentence = self._narrator.sentences.get(record["rule"], Sentence("")).given(numbers)
         repeats_election_won = numbers.get("reason") == "ELECTED"
         event = self._journal.add(
             "decision",
@@ -157,7 +158,7 @@ class StoryBuilder:
         self._sources.setdefault(f"{decision['file']}:{origin.function}", source)
 
     def _track_suspicion(self, decision: Event) -> None:
-        """Make a suspicion a major event only if it is new.
+        """Make a suspicion a major event only if it is new, and its end only if it was one.
 
         After a failover, a Sentinel marks the old primary again, now as a replica.
         """
@@ -169,8 +170,13 @@ class StoryBuilder:
             decision["major"] = not (is_recorded or is_in_state)
             decision["incidental"] = self._is_incidental(node, suspect)
             self._suspicions.add((node, suspect))
+            if decision["major"]:
+                self._announced[node, suspect] = decision
         elif "phase" not in decision:
             self._suspicions.discard((node, suspect))
+        if "clears" in decision:
+            suspicion = self._announced.pop((node, suspect), None)
+            decision["major"] = suspicion is not None and suspicion["major"]
 
     def _is_incidental(self, node: str, suspect: str) -> bool:
         """Return whether a node's suspicion is known to be about another server than a primary."""

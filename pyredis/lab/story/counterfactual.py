@@ -1,7 +1,7 @@
 """Causes by experiment: the simulator repeats a run without some of its steps.
 
-An *effect* is an outage, a loss, a major decision or a sync. A *trial* is a run that lacks some
-steps. It goes only as far as an effect needs, and effects share trials.
+An *effect* is an outage, a loss, a major decision, a sync or a change of a server's data. A *trial*
+is a run that lacks some steps. It goes only as far as an effect needs, and effects share trials.
 
 A step is a *cause* of an effect if the trial without it lacks the effect. Any step shifts the
 timing of what follows, and so can tip a race. So the step must make the same difference with two
@@ -13,6 +13,7 @@ A trial has the effect if this holds:
     loss       at least half as many writes of the same time are lost
     decision   it is made on the same subject, at most three seconds later, and nearer in time to
                this one than to an earlier one. Which node wins an election does not matter.
+    data       the same server has the same kind of change, within the same limits of time
 
 If either of two steps would suffice, neither is a cause, and the story names none. The work has a
 limit, so that a long run with many steps stays cheap. An effect beyond that limit gets no cause.
@@ -32,6 +33,7 @@ from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.decisions import numbers_of, roles_of
+from pyredis.lab.story.fates import FateRecorder
 from pyredis.lab.story.inference import is_suspicion, subject
 from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.queries import length_us
@@ -43,6 +45,7 @@ from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.outcome import Violation
+    from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.scenario.actions import Action
     from pyredis.lab.scenario.model import Scenario, Step
     from pyredis.lab.story.format import Event, Loss, Outage
@@ -71,15 +74,17 @@ _SYNCS: Final = {b"+FULLRESYNC": "FULLRESYNC", b"+CONTINUE": "CONTINUE"}
 
 
 class _Topic(NamedTuple):
-    """What makes two decisions, or two syncs, the same in different runs."""
+    """What makes two decisions, syncs or changes of data the same in different runs."""
 
-    name: str  # of the rule or the sync
+    name: str  # of the rule, the sync or the change
     node: str  # that decides or is synchronized; "" if any node may decide
     subject: str = ""  # the node whose health the decision is about, or the new role
     group: str = ""  # a Sentinel group, or the primary of a shard
 
 
 def _topic(event: Event) -> _Topic:
+    if "change" in event:
+        return _Topic(event["change"], event["node"])
     if "rule" not in event:
         return _Topic(event["name"], event["to"])
     rule = event["rule"]
@@ -87,6 +92,8 @@ def _topic(event: Event) -> _Topic:
     node = event["node"] if rule in _PER_NODE_RULES or is_suspicion(event) else ""
     if rule == "RoleChanged":
         return _Topic(rule, node, "replica" if numbers["primary_id"] else "primary")
+    if rule == "ReconfigurationSent":
+        return _Topic(rule, node, numbers["server"], numbers["reason"])
     return _Topic(rule, node, subject(event), numbers.get("group") or numbers.get("primary_id", ""))
 
 
@@ -110,6 +117,10 @@ class _Trial(Simulation):
         self._times: dict[_Topic, list[int]] = defaultdict(list)
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
         self.network.on_send = self._on_send
+        replicating = self.nodes.values() if self._narrator.has_streams else ()
+        self._fates = FateRecorder(self._names, replicating, self.clients.values())
+        for node in replicating:
+            node.on_batch = partial(self._on_batch, node.on_batch)
         self.start()
         # The data nodes have booted with the seed of the original run.
         self.world.seed += salt << _SEED_BITS
@@ -119,6 +130,11 @@ class _Trial(Simulation):
 
     def schedule_comparisons(self) -> None:
         """Compare nothing, since a trial has no verdict."""
+
+    def _on_batch(self, previous: Callable[[Any], None] | None, node: SimNode) -> None:
+        if previous is not None:
+            previous(node)
+        self._fates.look_at(node.name)
 
     def _on_send(self, endpoint: Endpoint, data: bytes) -> None:
         for reply, name in _SYNCS.items():
@@ -133,7 +149,10 @@ class _Trial(Simulation):
         return None
 
     def _collect_decisions(self) -> None:
-        """Add the major decisions since the last call to ``_times``."""
+        """Add the major decisions and the changes of data since the last call to ``_times``."""
+        for change in self._names.events:
+            self._times[_topic(change)].append(change["time"])
+        self._names.events.clear()
         for name, node in self.servers.items():
             if node.incarnation and (node_id := self._narrator.node_id(parts_of(node))):
                 self._names.ids[node_id] = name
@@ -141,7 +160,7 @@ class _Trial(Simulation):
             for time_us, decision in node.decisions[self._seen[name] :]:
                 rule = type(decision).__name__
                 sentence = self._narrator.sentences[rule]
-                if sentence.is_major:
+                if sentence.is_major or sentence.by_reason:
                     numbers = numbers_of(decision, self._narrator, self._names)
                     event = {"rule": rule, "node": name, "numbers": numbers}
                     event |= roles_of(sentence, name, numbers)
@@ -216,7 +235,7 @@ class Inquiry:
         story["summary"] = summarize(story)
 
     def of_events(self, events: Sequence[Event]) -> Work[None]:
-        """Find the causes of the major decisions and the syncs among these events."""
+        """Find the causes of the effects among these events."""
         effects = [event for event in self._story["events"] if _is_effect(event)]
         for event in filter(_is_effect, events):
             yield from self._add_causes(event, self._event_effect(event, effects))
@@ -374,7 +393,8 @@ def _step_places(steps: Sequence[Step], events: Sequence[Event]) -> dict[int, in
 
 
 def _is_effect(event: Event) -> bool:
-    return event["major"] and (event["type"] == "decision" or event.get("name") in _SYNCS.values())
+    is_sync = event.get("name") in _SYNCS.values()
+    return event["major"] and (event["type"] in ("decision", "data") or is_sync)
 
 
 def finish(work: Iterator[None]) -> None:

@@ -6,7 +6,7 @@ all writes and the offset 0. All servers are sampled at the same instant, or a r
 to lag by the age of its sample.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import groupby, islice
 from typing import TYPE_CHECKING, Final
 
@@ -35,11 +35,13 @@ _VALUE_BYTES: Final = 12
 class DataSampler:
     """A reader of the servers' data. It has no side effects on them."""
 
-    def __init__(self, *, has_streams: bool) -> None:
+    def __init__(self, clients: Iterable[SimClient], *, has_streams: bool) -> None:
+        self._ledger_keys = {client.name: client.ledger.key for client in clients}
         self._has_streams = has_streams
         self._named: set[bytes] = set()  # the keys of ``show_keys``
         self._moved = 0  # the bitmap of the slots that have been moving
         self._versions: dict[str, object] = {}  # by node, at its last sample
+        self._journals: dict[str, _JournalMarks] = {}  # by node
 
     def show_keys(self, names: Iterable[str]) -> None:
         """Show the keys with these names, such as the arguments of a step's command."""
@@ -53,13 +55,21 @@ class DataSampler:
                 continue  # its writes are neither there nor lost
             if isinstance(parts, ClusterNode):
                 self._moved |= _moving_slots(parts)
-            streams = _streams(node) if self._has_streams else {}
+            streams = _streams(node) | self._journal(node) if self._has_streams else {}
             ks = parts.engine.ks  # Trimming deletes keys after it has counted its one change.
             changes = node.position, ks.dirty, len(ks.dbs[0].data)
             version = changes, streams, self._moved, ks.hidden_slots
             if self._versions.get(node.name) != version:
                 self._versions[node.name] = version
                 yield node.name, streams | self._sample(node)
+
+    def _journal(self, host: SimDataNode) -> State:
+        """Return the writes that a power cut would leave in a server's journal, if it has one."""
+        marks = self._journals.get(host.name)
+        if marks is None or marks.node is not host.parts:
+            marks = self._journals[host.name] = _JournalMarks(host.parts, self._ledger_keys)
+        is_on = host.parts.loader.files.journal.status == "on"
+        return {"journal": marks.synced() if is_on else None}
 
     def _sample(self, host: SimDataNode) -> State:
         node = host.parts
@@ -86,6 +96,46 @@ class DataSampler:
             searched = islice(data, _KEYS_SEARCHED)
             keys |= {key for key in searched if slots.contains(self._moved, slot_of(key))}
         return sorted(keys)[:_KEYS_SHOWN]
+
+
+class _JournalMarks:
+    """An observer of how far a process has fsynced its journal.
+
+    The writer of an AOF asks for the replication offset after each write, and knows which of these
+    offsets is fsynced. Nobody needs that of a journal, and without replicas the offset stands
+    still. So the journal's writer gets the numbers of marks instead, each with the ledgers.
+    """
+
+    def __init__(self, node: DataNode, ledger_keys: Mapping[str, bytes]) -> None:
+        self.node = node
+        self._keys = ledger_keys  # by client
+        self._marks = {0: self._ledgers()}
+        self._progress = node.loader.files.journal.feed.progress
+        self._progress.offset_source = self._mark
+
+    def _ledgers(self) -> dict[str, bytes]:
+        data = self.node.engine.ks.dbs[0].data
+        return {client: bitmap(data[key]) for client, key in self._keys.items() if key in data}
+
+    def _mark(self) -> int:
+        number = next(reversed(self._marks))
+        if (current := self._ledgers()) != self._marks[number]:
+            number += 1
+            self._marks[number] = current
+        return number
+
+    def synced(self) -> dict[str, list[list[int]]]:
+        """Return by client the ranges of the writes that are fsynced, and forget older marks."""
+        first = self._progress.synced_offset
+        self._marks = {number: mark for number, mark in self._marks.items() if number >= first}
+        return {client: set_bits(bits) for client, bits in self._marks[first].items()}
+
+
+def busy_with(host: SimDataNode) -> str:
+    """Return the key ``busy`` of a server's state."""
+    if host.parts.loader.loading is not None:
+        return "loading"
+    return "guard" if host.parts.replication.guard.withholds_data else ""
 
 
 def _moving_slots(node: ClusterNode) -> int:

@@ -8,7 +8,7 @@ from typing import Final
 
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.story import summary
-from pyredis.lab.story.format import Event, State, Story
+from pyredis.lab.story.format import Event, State, Story, Turn
 from pyredis.lab.story.queries import causes, is_raft_member, last_decision, states_at
 from pyredis.lab.wording import counted, duration, listed, named_slots
 
@@ -27,6 +27,17 @@ def overview(story: Story, *, is_complete: bool = False) -> Iterator[str]:
         yield from map(summary.format_line, summary.phase_lines(outage, minor_share=0))
     for loss in story["losses"]:
         yield f"Lost: {loss['count']} {summary.loss_sentence(loss)}"
+        if "doom" in loss:
+            yield _turn_line(story, "doomed", loss["doom"])
+            yield _turn_line(story, "discarded", loss["discard"])
+
+
+def _turn_line(story: Story, label: str, turn: Turn) -> str:
+    if turn["event"] is None:
+        return summary.labelled(label, f"not yet: {turn['text']}")
+    return summary.labelled(
+        label, f"at {seconds(story['events'][turn['event']]['time'])}: {turn['text']}"
+    )
 
 
 def explain(story: Story, time_us: int, *, is_complete: bool = False) -> Iterator[str]:
@@ -87,6 +98,8 @@ def _decision_lines(story: Story, decision: Event, *, is_complete: bool) -> Iter
     """Yield the steps that caused a decision, and the events that led to it."""
     place = f" ({decision['file']}, line {decision['line']})" if decision["file"] else ""
     yield f"What led to the last decision{place}"
+    if "note" in decision:
+        yield f"  {decision['note']}"
     steps = []
     if "because" in decision:
         yield f"  It was made {decision['because']['text']}."

@@ -9,13 +9,13 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.lab.checks.losses import bitmap
-from pyredis.lab.checks.write_sets import Writes, from_ledger
+from pyredis.lab.checks.write_sets import WriteId, Writes, from_ledger
 from pyredis.lab.wording import counted
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import DataProgram, SimDataNode
-    from pyredis.lab.story.format import DataChange
+    from pyredis.lab.story.format import DataChange, Event
     from pyredis.lab.story.journal import Journal
 
 type _Hook = Callable[[SimDataNode], None]
@@ -26,6 +26,17 @@ class _Holdings(NamedTuple):
 
     keys: int
     ledgers: dict[str, bytes]  # by client
+    has_journal: bool
+    disk: object  # Erasing a disk replaces it.
+
+
+class Drop(NamedTuple):
+    """Writes that a server has had, and no longer has."""
+
+    node: str
+    time_us: int
+    writes: Writes
+    event: Event | None  # None for a deletion by a command
 
 
 class FateRecorder:
@@ -41,6 +52,7 @@ class FateRecorder:
         self._nodes = {node.name: node for node in nodes}
         self._clients = clients
         self._held: dict[str, _Holdings] = {}  # by node, when it was last seen
+        self.drops: list[Drop] = []
         for node in nodes:
             node.on_ready = partial(self._observe, self._on_ready, node.on_ready)
             node.on_copy = partial(self._observe, self._on_copy, node.on_copy)
@@ -50,7 +62,30 @@ class FateRecorder:
         """Note what a server holds, after a batch or when its process ends."""
         node = self._nodes.get(name)
         if node is not None and node.parts.loader.loading is None:
-            self._held[name] = self._holdings(node)
+            old = self._held.get(name)
+            new = self._held[name] = self._holdings(node)
+            # A replica that deletes writes only follows its primary, whose drop has the event.
+            if old is not None and node.is_primary and new.ledgers != old.ledgers:
+                self._note_drop(node, old, new, None)
+
+    def holders(self, write: WriteId) -> list[str]:
+        """Return the servers that have a write in memory, or had it when they went down."""
+        return [
+            name
+            for name, held in self._held.items()
+            if from_ledger(held.ledgers[write.client]) >> write.number & 1
+        ]
+
+    def _note_drop(
+        self, node: SimDataNode, old: _Holdings, new: _Holdings, event: Event | None
+    ) -> None:
+        gone = {
+            client: from_ledger(ledger) & ~from_ledger(new.ledgers[client])
+            for client, ledger in old.ledgers.items()
+            if ledger != new.ledgers[client]
+        }
+        if any(gone.values()):
+            self.drops.append(Drop(node.name, self._journal.now_us, gone, event))
 
     def _make_server(self, node: SimDataNode, make: Callable[[], DataProgram]) -> DataProgram:
         """Observe a new process from its beginning, since a start can keep a copy too."""
@@ -59,7 +94,15 @@ class FateRecorder:
         return server
 
     def _on_kept(self, node: SimDataNode, path: str) -> None:
-        self._add(node, "kept", f"kept the data that it was about to replace, as {path}", path=path)
+        loader = node.parts.loader
+        if path.endswith(".end"):
+            what = "the damaged end of its AOF"
+        elif ".journal" in path:
+            what = "its damaged journal" if loader.is_damaged else "a journal that it does not use"
+        else:
+            what = "its old data"
+        text = f"put a copy of {what} into the folder kept/, which no client reads"
+        self._add(node, "kept", text, path=path)["terms"] = {"kept/": "kept"}
 
     def _observe(
         self,
@@ -78,11 +121,31 @@ class FateRecorder:
     def _on_ready(self, node: SimDataNode, old: _Holdings, new: _Holdings) -> None:
         if "journal" in node.parts.loader.sources:
             text = "replayed its journal, the writes since its last snapshot"
-            self._add(node, "replayed", f"{text}, and has {self._all(new)}")
+            event = self._add(node, "replayed", f"{text}, and has {self._all(new)}")
+            event["terms"] = {"journal": "journal", "snapshot": "snapshot"}
         if missing := self._missing(old, new):
             state = "" if new.keys else " empty,"
-            text = f"came back{state} without {missing}"
-            self._add(node, "incomplete", text, is_empty=not new.keys)
+            text = f"came back{state} without {missing}: {self._why_incomplete(node, old)}"
+            self._note_drop(
+                node, old, new, self._add(node, "incomplete", text, is_empty=not new.keys)
+            )
+
+    def _why_incomplete(self, node: SimDataNode, old: _Holdings) -> str:
+        """Return why a server that has just loaded its files lacks some of its ``old`` data."""
+        config = node.engine.config
+        if node.disk is not old.disk:
+            return "its disk had been erased"
+        had = (client for client in self._clients if old.ledgers[client.name])
+        if any(node.discards_at_start(client.ledger.key) for client in had):
+            return "it drops the keys of slots that are not its own"
+        if config.appendonly or old.has_journal:
+            file = "AOF" if config.appendonly else "journal"
+            if node.lost_power:
+                return f"the power cut took the end of its {file}, which was not yet synced"
+            return f"its {file} was not up to date"
+        if "snapshot" in node.parts.loader.sources:
+            return "its last snapshot was too old"
+        return "it had not saved a snapshot yet" if config.save else "it saves nothing to disk"
 
     def _on_copy(self, node: SimDataNode, old: _Holdings, new: _Holdings) -> None:
         replication = node.parts.replication
@@ -91,14 +154,14 @@ class FateRecorder:
             source = self._journal.named(replication.guard.take_back.taken_from)
             text = f"took its data back from {source}, and has {self._all(new)}"
             text += f"; that erased {missing}" if missing else ""
-            self._add(node, "taken-back", text, source=source)
+            self._note_drop(node, old, new, self._add(node, "taken-back", text, source=source))
         elif replication.address is not None and missing:
             source = self._journal.host(*replication.address)
             state = "" if new.keys else " which is empty,"
             text = f"replaced its data with that of {source},{state} and so erased {missing}"
-            self._add(node, "erased", text, source=source)
+            self._note_drop(node, old, new, self._add(node, "erased", text, source=source))
 
-    def _add(self, node: SimDataNode, change: DataChange, text: str, **fields: object) -> None:
+    def _add(self, node: SimDataNode, change: DataChange, text: str, **fields: object) -> Event:
         name = node.name
         cause = self._last_reason(name)
         text = f"{name} {text}"
@@ -107,12 +170,15 @@ class FateRecorder:
         )
         # A batch that has an input ends with a sample, so the event's picture shows its result.
         self._journal.inputs.setdefault(name, event["id"])
+        return event
 
     def _last_reason(self, name: str) -> int | None:
-        """Return the ID of a server's last start or full sync."""
+        """Return the ID of a server's last start, full sync, or request for its data."""
         for event in self._journal.events[::-1]:
-            is_start = event["node"] == name and event.get("status") == "up"
-            if is_start or (event.get("to") == name and event["name"] == "FULLRESYNC"):
+            is_start = event.get("status") == "up" or event.get("name") == "GIVEBACK"
+            if (is_start and event["node"] == name) or (
+                event.get("to") == name and event["name"] == "FULLRESYNC"
+            ):
                 return event["id"]
         return None
 
@@ -120,7 +186,8 @@ class FateRecorder:
         dbs = node.engine.ks.dbs
         data = dbs[0].data
         ledgers = {each.name: bitmap(data.get(each.ledger.key, b"")) for each in self._clients}
-        return _Holdings(sum(len(db.data) for db in dbs), ledgers)
+        has_journal = node.parts.loader.files.journal.status == "on"
+        return _Holdings(sum(len(db.data) for db in dbs), ledgers, has_journal, node.disk)
 
     def _writes(self, holdings: _Holdings) -> Writes:
         return {

@@ -51,7 +51,7 @@ DataChange = Literal[
     "erased",  # a full sync has replaced data that its source lacks
     "replayed",  # a start has loaded a journal
     "taken-back",  # a primary has copied the data of a replica
-    "kept",  # data that is about to be replaced has moved into the folder ``kept``
+    "kept",  # a server has put a copy of its data, or of a file, into the folder ``kept``
 ]
 
 ProcessStatus = Literal["up", "down", "paused"]
@@ -95,7 +95,7 @@ class Event(TypedDict):
     node: str  # "" if it concerns no single node
     text: str  # one sentence
     cause: int | None  # the ID of the event that it follows in the protocol (``inference.py``)
-    because: NotRequired[Because]  # of a major decision or a sync, if experiments have found one
+    because: NotRequired[Because]  # of a major decision, a sync or a change of data, by experiment
     major: bool  # whether summaries list it: a step, suspicion, election, sync and so on
     action: NotRequired[str]  # a step of the scenario, in its syntax
     line: NotRequired[int]  # in ``file``; for a fault, in the scenario (0 if it is random)
@@ -108,7 +108,9 @@ class Event(TypedDict):
     phase: NotRequired[PhaseName]  # the phase of an outage that a decision ends
     subject: NotRequired[str]  # the node that it suspects, clears or replaces
     incidental: NotRequired[bool]  # it suspects a replica or a Sentinel, so no failover follows
+    clears: NotRequired[bool]  # it ends the suspicion of its subject
     successor: NotRequired[str]  # the node that it makes a primary
+    note: NotRequired[str]  # whole sentences on the rule, if its timing would be a surprise
     file: NotRequired[str]  # "" if the decision is known from a log, as those of Redis are
     function: NotRequired[str]
     to: NotRequired[str]
@@ -201,6 +203,7 @@ class State(TypedDict, total=False):
     fork: list[Any] | None  # its previous replication ID, and the last offset that it shares
     # Data nodes in the simulator (``data.py``)
     link_error: str  # why a link that is down has last failed, or "" (``syncs.py``)
+    busy: Literal["", "loading", "guard"]  # what keeps a running server from serving its data
     backlog: int | None  # the offset of the first byte in the backlog
     writes: dict[str, list[list[int]]]  # by client: the ranges of write numbers that it has
     key_count: int  # in database 0
@@ -208,6 +211,7 @@ class State(TypedDict, total=False):
     expiries: dict[str, int]  # when those of these keys that have a TTL expire
     synced: int | None  # with an AOF: the offset up to which that is fsynced
     unsaved: int | None  # without one: the changes since the last snapshot
+    journal: dict[str, list[list[int]]] | None  # while it has one: the writes that are fsynced
     snapshots: bool  # whether it has save points
     lease: Deadline | None  # with min-replicas-to-write: until its replicas' reports are too old
     # Sentinels, cluster nodes and members of a Raft group, whose epoch is their term
@@ -285,6 +289,14 @@ Outage = TypedDict(
     },
 )
 
+
+class Turn(TypedDict):
+    """A turning point for lost writes (``losses.py``)."""
+
+    event: int | None  # None if it has not happened yet
+    text: str  # what it means for them
+
+
 Loss = TypedDict(
     "Loss",
     {
@@ -295,10 +307,12 @@ Loss = TypedDict(
         "from": int,
         "until": int,
         "reached": list[str] | None,  # the other servers that ever had them; None if unknown
+        "doom": NotRequired[Turn],  # in the simulator, but not in a Raft group
+        "discard": NotRequired[Turn],  # likewise
         "because": NotRequired[Because],
     },
 )
-"""Acknowledged writes that are lost, and that had the same copies."""
+"""Acknowledged writes that are lost, and that had the same copies and the same end."""
 
 
 class Unavailable(TypedDict):
@@ -501,6 +515,10 @@ def _check_references(story: Story) -> None:
         ids = (phase["event"] for phase in outage["phases"])
         if any(each is not None and not 0 <= each < len(events) for each in ids):
             raise StoryError(f"damaged story: outages[{at}] refers to an unknown event")
+    for at, loss in enumerate(story["losses"]):
+        ids = (turn["event"] for turn in (loss.get("doom"), loss.get("discard")) if turn)
+        if any(id_ is not None and not 0 <= id_ < len(events) for id_ in ids):
+            raise StoryError(f"damaged story: losses[{at}] refers to an unknown event")
     effects: list[Event | Outage | Loss] = [*events, *story["outages"], *story["losses"]]
     steps = (step for each in effects if "because" in each for step in each["because"]["steps"])
     if any(not 0 <= each < len(events) for each in steps):

@@ -20,6 +20,7 @@ class EventLog:
     def __init__(self, clock: Callable[[], int]) -> None:
         """``clock`` returns the time of the story in microseconds."""
         self.events: list[Event] = []
+        self.last_major_us = -1  # the time of the last major event
         self._clock = clock
 
     @property
@@ -49,6 +50,8 @@ class EventLog:
         }
         event.update(more)  # type: ignore[typeddict-item]
         self.events.append(event)
+        if major:
+            self.last_major_us = event["time"]
         return event
 
 

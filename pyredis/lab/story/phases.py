@@ -11,7 +11,8 @@ An outage has only the phases that took place in it. If the new primary fails to
 
 A phase is a measurement, and explains nothing. It comes with the *reasons* that nodes have given
 themselves: the first unmet condition of the deciding node, and that for which a server has refused
-the client. Each has the time for which it held.
+the client. If the client's own server ends the outage, they include what kept that server from
+serving. Each has the time for which it held.
 """
 
 from collections.abc import Iterable, Sequence
@@ -29,6 +30,12 @@ if TYPE_CHECKING:
 
 SHORTEST_US: Final = 200 * US_PER_MS
 """A story leaves out shorter outages, such as those of a redirection, and shorter reasons."""
+_ABSENCES: Final = {
+    "down": "was down",
+    "paused": "was paused",
+    "loading": "was loading its files",
+    "guard": "held its clients back, in case a replica had newer data (startup guard)",
+}
 _ORDER: Final = ("", "detect", "agree", "elect", "promote")
 
 
@@ -94,12 +101,20 @@ def describe_outage(load: Load, gap: Gap, story: Story) -> Outage:
 
         reasons = [reason for node in refusing for reason in _refusals(story, node, phase)]
         is_only_refused = bool(reasons) and not ends
+        absences = _absences(story, primary, phase) if not ends and gap.after == primary else []
         deciders = _deciders(story, primary, load.group, from_us)
         if event is not None:
             deciders = [node for node in deciders if node == event["node"]]
         elif successor is not None or is_only_refused or not load.finds_primary:
             deciders = []  # The client is not waiting for a failover.
-        reasons += _furthest(story, [_waits(story, node, load.group, phase) for node in deciders])
+        # The first condition of a failover is a suspicion. Its lack explains nothing while a node
+        # is detecting the failure, or if the server has come back by itself.
+        skips_suspicion = phase["name"] == "detect" or bool(absences)
+        waits = [
+            _waits(story, node, load.group, phase, skips_suspicion=skips_suspicion)
+            for node in deciders
+        ]
+        reasons += absences + _furthest(story, waits)
         phase["reasons"] = sorted(reasons, key=lambda each: each["from"])
         phases.append(phase)
     return {
@@ -146,11 +161,25 @@ def _refusals(story: Story, node: str, phase: Phase) -> list[Reason]:
     return _reasons(node, changes, phase)
 
 
-def _waits(story: Story, node: str, group: str, phase: Phase) -> list[Reason]:
+def _absences(story: Story, node: str, phase: Phase) -> list[Reason]:
+    """Return the times in which a server could serve no client."""
+    state: State = {}
+    changes = []
+    for change in story["states"]:
+        if change["node"] == node:
+            state.update(change["set"])
+            status = state.get("status", "up")
+            text = _ABSENCES.get(state.get("busy", "") if status == "up" else status, "")
+            changes.append((change["time"], text))
+    return _reasons(node, changes, phase)
+
+
+def _waits(
+    story: Story, node: str, group: str, phase: Phase, *, skips_suspicion: bool
+) -> list[Reason]:
     """Return the conditions of a failover for which a running node has waited."""
     texts = {each["name"]: each["waiting"] for each in story["conditions"]}
-    if phase["name"] == "detect":
-        # The first condition of an automatic failover is a suspicion, which this phase is about.
+    if skips_suspicion:
         automatic = (each["name"] for each in story["conditions"] if each["automatic"])
         texts.pop(next(automatic, ""), None)
     text = ""

@@ -1,5 +1,6 @@
 """Questions about a recorded story: the state at a time, and the events that led to another."""
 
+from collections.abc import Sequence
 from itertools import combinations
 
 from pyredis.lab.story.format import Event, Outage, Phase, Reason, State, Story
@@ -64,6 +65,34 @@ def causes(story: Story, event: Event) -> list[Event]:
     while (cause := chain[-1]["cause"]) is not None:
         chain.append(story["events"][cause])
     return chain[::-1]
+
+
+def last_order(events: Sequence[Event], name: str, time_us: int) -> Event | None:
+    """Return the last event up to a time that could change the role or the data of a server.
+
+    That is a command to it, a Sentinel's decision to send one, or its own decision in a cluster.
+    """
+    for event in reversed(events):
+        if event["time"] <= time_us and _is_order(event, name):
+            return event
+    return None
+
+
+def _is_order(event: Event, name: str) -> bool:
+    match event["type"]:
+        case "fault":
+            return event["action"].startswith((f"{name}:", f"{name}/"))
+        case "command":
+            return event["node"] == name
+        case "message":
+            return event["to"] == name and event["name"] in ("SLAVEOF", "REPLICAOF")
+        case "decision" if event["rule"] == "ReconfigurationSent":
+            return bool(event["numbers"]["server"] == name)
+        case "decision":
+            is_change = event["rule"] in ("ElectionWon", "RoleChanged", "SlotsTrimmed")
+            return is_change and event["node"] == name
+        case _:
+            return event.get("change") == "taken-back" and event["node"] == name
 
 
 def last_decision(story: Story, time_us: int) -> Event | None:

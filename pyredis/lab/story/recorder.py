@@ -12,12 +12,11 @@ a timer or a heartbeat began it, ``inference.py`` finds the cause.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
-from itertools import groupby
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
-from pyredis.lab.checks.losses import ranges, seconds
+from pyredis.lab.checks.losses import seconds
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.clients.outages import longest_outage_us
 from pyredis.lab.history.picture import judge, picture
@@ -27,10 +26,11 @@ from pyredis.lab.scenario.actions.targets import names_of
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
-from pyredis.lab.story.data import DataSampler, acknowledgements, client_state
+from pyredis.lab.story.data import DataSampler, acknowledgements, busy_with, client_state
 from pyredis.lab.story.decisions import to_record
 from pyredis.lab.story.fates import FateRecorder
 from pyredis.lab.story.journal import Journal
+from pyredis.lab.story.losses import LossTracer, PathFinder, losses
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
 from pyredis.lab.story.similar import short_command
@@ -44,19 +44,18 @@ if TYPE_CHECKING:
     from pyredis.lab.clients.load import Load
     from pyredis.lab.nodes.node import SimNode
     from pyredis.lab.nodes.program import EngineProgram
+    from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.narrator import State
     from pyredis.lab.run.simulation import Simulation
     from pyredis.lab.scenario.model import Scenario, Step
-    from pyredis.lab.story.format import CacheTotals, Loss, ProcessStatus, Story, StoryNode, Totals
-    from pyredis.lab.world.network import Route
+    from pyredis.lab.story.format import CacheTotals, ProcessStatus, Story, StoryNode, Totals
+    from pyredis.lab.world.network import Endpoint, Route
     from pyredis.lab.world.trace import Record, Trace
     from pyredis.node.node import Node
 
 _SAMPLE_US: Final = 100 * US_PER_MS  # the interval at which the nodes' data are sampled
 _PART_US: Final = 10_000 * US_PER_MS  # the most that one call advances a live recording
 _SLICE_US: Final = 20 * US_PER_MS  # how often such a call looks at the work done
-
-_Holders = Callable[[str, int], list[str]]  # the servers that have ever had a client's write
 
 
 class Recording(NamedTuple):
@@ -156,14 +155,14 @@ class _Recorder(StoryBuilder):
         self._fates = FateRecorder(self._journal, replicating, run.clients.values())
         self._messages = MessageRecorder(self._journal, run.clients, self._narrator, self._syncs)
         self._step_events: dict[Action, int] = {}  # the ID of each action's latest event
-        self._data = DataSampler(has_streams=self._narrator.has_streams)
+        self._data = DataSampler(run.clients.values(), has_streams=self._narrator.has_streams)
         self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
         self._next_data_us = 0  # when the data of all nodes are sampled next
         # By node
         self._decided = dict.fromkeys(run.servers, 0)  # how many of its decisions are recorded
         self._next_sample_us: dict[str, int] = {}  # when its state is sampled next
         run.observer = self
-        run.network.on_send = self._messages.on_send
+        run.network.on_send = self._on_send
         run.trace.observers.append(self._on_record)
         for node in run.servers.values():
             node.on_batch = partial(self._on_batch, node.on_batch)
@@ -210,6 +209,12 @@ class _Recorder(StoryBuilder):
         is_major = "KEYSINSLOT" not in command
         event = journal.add("command", node, text, cause, major=is_major, command=command)
         journal.inputs[node] = event["id"]
+
+    def _on_send(self, endpoint: Endpoint, data: bytes) -> None:
+        last_major_us = self._journal.last_major_us
+        self._messages.on_send(endpoint, data)
+        if self._journal.last_major_us != last_major_us:  # It may be sent after its node's batch.
+            self._sample_data()
 
     def _on_record(self, record: Record) -> None:
         match record[1:]:  # A record begins with its time.
@@ -273,14 +278,23 @@ class _Recorder(StoryBuilder):
 
         self._update_state(name, self._syncs.on_batch(name))
         self._fates.look_at(name)
+        has_loaded = name in self._run.nodes and self._note_busy(self._run.nodes[name])
         if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
             self._sample_state(node, has_decided=bool(decisions))
-        if triggers or journal.now_us >= self._next_data_us:
+        # A reader stops at major events, so their pictures must be exact.
+        is_shown = journal.last_major_us == journal.now_us
+        if triggers or has_loaded or is_shown or journal.now_us >= self._next_data_us:
             self._sample_data()
         elif not self._run.clients and name in self._run.nodes:
             # Without clients, data change so rarely that every change is recorded.
             for _, state in self._data.samples([self._run.nodes[name]]):
                 self._update_state(name, state)
+
+    def _note_busy(self, node: SimDataNode) -> bool:
+        """Record whether a server is loading or guarded. Return whether it has ended a load."""
+        was_loading = self._states[node.name].get("busy") == "loading"
+        changed = self._update_state(node.name, {"busy": busy_with(node)})
+        return was_loading and bool(changed)
 
     def _sample_state(self, node: SimNode, *, has_decided: bool) -> None:
         name = node.name
@@ -322,7 +336,10 @@ class _Recorder(StoryBuilder):
             for client, found in run.checkers.findings.items()
             for where, count in found.unavailable.items()
         ]
-        return finished_story(story, outcome, run.clients.values(), run.checkers.ever_on)
+        path_of = None
+        if outcome.lost and self._narrator.has_streams:
+            path_of = LossTracer(run, story["events"], self._fates).path
+        return finished_story(story, outcome, run.clients.values(), path_of)
 
 
 def _may_fail_over(state: State) -> bool:
@@ -345,7 +362,10 @@ def client_node(load: Load) -> StoryNode:
 
 
 def finished_story(
-    story: Story, outcome: Outcome, clients: Collection[SimClient], ever_on: _Holders | None = None
+    story: Story,
+    outcome: Outcome,
+    clients: Collection[SimClient],
+    path_of: PathFinder | None = None,
 ) -> Story:
     """Add a run's scenario, verdict, outages, losses and summary to its story, and return it."""
     scenario = outcome.scenario
@@ -365,7 +385,7 @@ def finished_story(
         if machine := scenario.machines.get(node["name"]):
             node["machine"] = machine
     story["outages"] = find_outages(clients, story)
-    story["losses"] = [loss for client in clients for loss in _losses(outcome, client, ever_on)]
+    story["losses"] = [loss for client in clients for loss in losses(outcome, client, path_of)]
     story["totals"] = _totals(outcome, clients, story["end"])
     if outcome.history.operations:
         story["history"] = picture(outcome.history, judge(outcome.history))
@@ -400,42 +420,6 @@ def _cache_totals(client: str, cache: CacheUser) -> CacheTotals:
 def parts_of(node: SimNode) -> Node:
     """Return the components of a server's running process, or of its last one."""
     return cast("EngineProgram", node.program).parts
-
-
-class _Copies(NamedTuple):
-    """The servers that have ever had a write."""
-
-    acknowledged_by: str
-    others: list[str] | None  # None if they are unknown
-
-
-def _losses(outcome: Outcome, client: SimClient, ever_on: _Holders | None) -> Iterator[Loss]:
-    """Yield a client's lost writes, in series that had the same copies."""
-    lost: set[int] = set()
-    for finding in outcome.lost:
-        if finding.client == client.name:
-            lost.update(finding.numbers)
-
-    def copies_if_lost(number: int) -> _Copies | None:
-        if number not in lost:
-            return None
-        node = client.ledger.acknowledged[number].node
-        if ever_on is None:
-            return _Copies(node, None)
-        return _Copies(node, [each for each in ever_on(client.name, number) if each != node])
-
-    for copies, series in groupby(client.ledger.acknowledged, copies_if_lost):
-        if copies is not None:
-            numbers = list(series)
-            yield {
-                "client": client.name,
-                "count": len(numbers),
-                "ranges": [list(each) for each in ranges(numbers)],
-                "node": copies.acknowledged_by,
-                "from": client.ledger.acknowledged[numbers[0]].time_us,
-                "until": client.ledger.acknowledged[numbers[-1]].time_us,
-                "reached": copies.others,
-            }
 
 
 def network_state(network: Mapping[tuple[str, str], Route]) -> State:

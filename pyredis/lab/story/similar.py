@@ -15,7 +15,7 @@ from pyredis.lab.world.world import US_PER_MS
 
 _SIMULTANEOUS_US: Final = 100 * US_PER_MS  # Events this close need no separate times.
 _SUBJECT_FIELDS: Final = (
-    *"group member node_id primary_id leader index first_index replica".split(),
+    *"group member node_id primary_id leader index first_index replica server".split(),
     *"operation state is_canceled".split(),  # of an atomic move
 )
 """The fields of a decision that say what it is about."""

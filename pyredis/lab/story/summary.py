@@ -120,6 +120,8 @@ def _priority(event: Event) -> int:
         return 0
     if event["type"] == "fault" or "successor" in event:
         return 1
+    if "clears" in event:
+        return 6
     if event.get("incidental"):
         return 5
     if event["type"] in ("decision", "process", "data"):

@@ -11,6 +11,7 @@ module observes what each process has decided:
 The facts in parentheses after a reason are measurements, so they hold even if the rule is wrong.
 """
 
+import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from pyredis.lab.story.journal import Journal
 
 _UNUSABLE_SNAPSHOT: Final = "the snapshot could not be used"  # Only the log has the details.
+_NOT_READY: Final = re.compile(r"The primary is not ready for PSYNC.*?: -\w+ (?P<why>.*)")
 _DROPS: Final = {
     "output buffer limits": "its output exceeded client-output-buffer-limit",
     "Disconnecting timedout replica": "it was silent for longer than repl-timeout",
@@ -154,6 +156,8 @@ class SyncRecorder:
         process = self._processes[node.name]
         if reason == _UNUSABLE_SNAPSHOT and (warning := _current_warning(node)):
             reason += f" ({warning})"
+        if found := _NOT_READY.fullmatch(reason):
+            reason = f"the primary was not ready ({found['why']})"
         process.link_error = self._journal.named(_first_sentence(reason))
         # A link that breaks, or a primary that cannot be reached, is the plain effect of a step.
         has_connected = node.parts.replication.replica.address is not None

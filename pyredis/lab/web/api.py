@@ -11,11 +11,13 @@ faster. A failure is ``{"error": "one sentence"}``. For an error in the scenario
     add-steps             scenario, time, actions       scenario
     choose                scenario, switch, position    scenario
     add-client            scenario, time                scenario
-    extend                scenario                      scenario
+    extend                scenario; times               scenario
+    accept-damaged-aof    scenario                      scenario
     remove-expectations   scenario                      scenario
     check                 an experiment                 nothing, unless it has an error
     run                   an experiment; until          progress; at 1 also story, complete, notes,
-                                                        and the choices of the switches
+                                                        and the choices of the switches; if it is
+                                                        complete, also advice (``advice.py``)
     prepare               an experiment; until          progress
     causes                an experiment                 progress; at 1 also story
 
@@ -33,6 +35,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from pyredis.lab.checks.common import BAD_AOF_HINT
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
@@ -43,6 +46,7 @@ from pyredis.lab.story.counterfactual import Inquiry
 from pyredis.lab.story.recorder import LiveRecording, Recording
 from pyredis.lab.tracebacks import error_lines, is_from_server
 from pyredis.lab.web import editing
+from pyredis.lab.web.advice import advice
 from pyredis.lab.wording import unknown
 from pyredis.lab.world.world import US_PER_S
 
@@ -140,6 +144,7 @@ class Sandbox:
             "choose": _choose,
             "add-client": _add_client,
             "extend": _extend,
+            "accept-damaged-aof": _accept_damaged_aof,
             "remove-expectations": _remove_expectations,
             "check": _check,
             "run": self._run,
@@ -196,14 +201,16 @@ class Sandbox:
         run, progress = self._advance(request)
         if progress < 1:
             return {"progress": progress}
-        done = {"progress": 1, "choices": editing.choices(run.scenario)}
+        choices = editing.choices(run.scenario)
+        done = {"progress": 1, "choices": choices}
         if not run.recording.is_over:
             return done | {"story": run.recording.so_far(), "complete": False, "notes": []}
         self._runs.remove(run)
         recording = run.recording.finish()
         self._finished = {run.experiment: recording}
-        notes = _notes(recording.outcome, recording.story["end"])
-        return done | {"story": recording.story, "complete": True, "notes": notes}
+        outcome, story = recording
+        comments = {"notes": _notes(outcome, story["end"]), "advice": advice(story, choices)}
+        return done | {"story": story, "complete": True} | comments
 
     def _prepare(self, request: Json) -> Json:
         _, progress = self._advance(request)
@@ -323,7 +330,12 @@ def _add_client(request: Json) -> Json:
 
 
 def _extend(request: Json) -> Json:
-    return {"scenario": editing.extend(_text(request))}
+    times = field(request, "times", int) if "times" in request else 1
+    return {"scenario": editing.extend(_text(request), max(1, times))}
+
+
+def _accept_damaged_aof(request: Json) -> Json:
+    return {"scenario": editing.accept_damaged_aof(_text(request))}
 
 
 def _remove_expectations(request: Json) -> Json:
@@ -337,8 +349,16 @@ def _notes(outcome: Outcome, end_us: int) -> list[Json]:
         if late := [each.line for each in steps if each.line and each.time_us > end_us]:
             text = f"Line {late[0]}: this step is after the end of the run ({show_time(end_us)})."
             return [{"text": text, "type": "late", "line": late[0]}]
-        return [{"text": remark, "type": "remark", "line": 0} for remark in outcome.remarks]
+        # The advice tells of two primaries, and counts only the writes that are at risk.
+        remarks = (text for text in outcome.remarks if not text.startswith("several primaries"))
+        return [{"text": remark, "type": "remark", "line": 0} for remark in remarks]
     violation = outcome.violations[0]
+    if violation.text.endswith(BAD_AOF_HINT):
+        text = (
+            f"{violation.text.split()[0]} refuses to start, as Redis does: the power cut has "
+            "damaged the end of its AOF. It starts if it may drop that end."
+        )
+        return [{"text": text, "type": "damaged-aof", "line": 0}]
     text = f"The run failed at {violation.time_us / US_PER_S:g} s. {violation.text}"
     kind = "expectation" if violation.line else "violation"
     return [{"text": text, "type": kind, "line": violation.line}]

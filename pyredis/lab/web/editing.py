@@ -55,9 +55,9 @@ SWITCHES: Final = {
 _EXTENSION_US: Final = 10 * US_PER_S
 _PAUSE_US: Final = 500 * US_PER_MS  # A crashed server is back before a failover can begin.
 _TAIL_US: Final = 3 * US_PER_S  # a run is extended if less than this follows a new step
-# Sentinels wait about ten seconds before they demote an old primary that has come back.
 _RETURNS: Final = ("heal", "resume", "start")
-_RETURN_TAIL_US: Final = 15 * US_PER_S
+DEMOTION_US: Final = 21 * US_PER_S
+"""By then, Sentinels have demoted an old primary that has come back, and it has synchronized."""
 
 
 def new_group(kind: str, sizes: dict[str, int]) -> str:
@@ -96,7 +96,7 @@ def add_steps(text: str, time_us: int, actions: Iterable[str]) -> str:
 def _add_step(text: str, time_us: int, action: str) -> str:
     text = f"{text.rstrip()}\nat {_time(time_us)} {action}\n"
     is_return = action.startswith(_RETURNS) and parse_scenario(text).sentinels
-    return _last_until(text, time_us + (_RETURN_TAIL_US if is_return else _TAIL_US))
+    return _last_until(text, time_us + (DEMOTION_US if is_return else _TAIL_US))
 
 
 def add_client(text: str, time_us: int) -> str:
@@ -125,6 +125,11 @@ def extend(text: str, times: int = 1) -> str:
 def remove_expectations(text: str) -> str:
     """Remove the lines ``expect``, ``eventually`` and ``always``, which stop a run if they fail."""
     return _remove_lines(text, {each.line for each in parse_scenario(text).expectations})
+
+
+def accept_damaged_aof(text: str) -> str:
+    """Let the servers drop the end of an AOF that a power cut has damaged, and start."""
+    return f"{text.rstrip()}\nset aof-load-corrupt-tail-max-size 65536\n"
 
 
 def choices(scenario: Scenario) -> dict[str, str]:

@@ -33,6 +33,10 @@ _PHASE_ENDS = {
 }
 # Words of a reason, and the code that the node's rules must have returned all that time
 _CODES = {
+    "was down": "DOWN",
+    "was paused": "PAUSED",
+    "was loading its files": "LOADS_FILES",
+    "(startup guard)": "GUARDED",
     "was in TILT": "NO_TILT",
     "did not see the primary as down": "SDOWN",
     "did not mark it ODOWN": "QUORUM",

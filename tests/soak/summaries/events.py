@@ -13,6 +13,10 @@ DURATION = r"([\d.]+ m?s)"
 # How a sentence begins after its subject, the class of its decision, and its line in the log
 _DECISIONS = (
     (r"marked (\S+) as down \(SDOWN\)", "MarkedSdown", r"\+sdown .*\b{}\b"),
+    (r"no longer saw (\S+) as down", "ClearedSdown", r"-sdown .*\b{}\b"),
+    (r"told (\S+) to stop being a primary", "ReconfigurationSent", r"convert-to-slave .*\b{}\b"),
+    (r"saw \w+ answer again.* of PFAIL", "PfailCleared", ""),
+    (r"saw (\w+) answer again.* of FAIL", "FailCleared", r"Clear FAIL state for node {}"),
     (r"reached the quorum of (\d+) for", "MarkedOdown", r"\+odown .*#quorum \d+/{}"),
     (r"became the leader for (\w+)", "Elected", r"\+elected-leader master {} "),
     (r"lost the election.*needed", "ElectionLost", r"-failover-abort-not-elected"),
@@ -70,12 +74,15 @@ _FULL_SYNCS = (
 _LINKS = (
     (r"could not sync with \w+: timeout", "Timeout "),
     (r"could not sync with \w+: the snapshot could not be used \((.*)\)", "{}"),
+    (r"could not sync with \w+: the primary was not ready \((.*)\)", "not ready for PSYNC.* {}"),
     (r"could not sync with \w+: (.*?)(?: \.\.\.)?", "{}"),
     (r"disconnected its replica (\w+): .*repl-timeout", "timedout replica .*: {}"),
     (r"disconnected its replica (\w+): .*buffer-limit", "addr={}.*output buffer limits"),
     (r"disconnected its replica \w+: the snapshot .*", "SYNC failed|transfer failed|Read error"),
     (r"got a full sync from \w+ with SYNC, .*", "sync: receiving"),
-    (r"kept the data that it was about to replace, as (.*)", "is kept as {}"),
+    (r"put a copy of the damaged end of its AOF .*", r"is kept as \S+\.end"),
+    (r"put a copy of (?:its damaged|a) journal .*", r"is kept as \S+\.journal"),
+    (r"put a copy of its old data .*", "is kept as "),
 )
 # A sentence that ends with what a server has afterwards, and what the server logs
 _RECOVERIES = (

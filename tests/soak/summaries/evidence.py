@@ -72,7 +72,7 @@ class Evidence:
             write = fields[1] if kind == "ack" else None
             self.services[fields[0]].append(Service(time_us if is_late else sent_us, node, write))
         elif kind in ("down", "pause"):
-            self.codes[fields[0]].append((time_us, set()))
+            self.codes[fields[0]].append((time_us, {"DOWN" if kind == "down" else "PAUSED"}))
 
     def _on_batch(self, previous: Callable[[Any], None] | None, node: Any) -> None:
         if previous is not None:
@@ -91,6 +91,13 @@ class Evidence:
             codes.add(cluster_explain.first_unmet(cluster)[0].name)
             if not cluster.is_ok:
                 codes |= {"REFUSES", getattr(why_down(cluster), "name", "")}
+        if node.name in self.run.nodes:
+            if node.parts.loader.loading is not None:
+                codes.add("LOADS_FILES")
+            if node.parts.replication.guard.withholds_data:
+                codes.add("GUARDED")
+        if node.state is ProcessState.DOWN:
+            codes = {"DOWN"}
         self.codes[node.name].append((self.run.world.now_us, codes))
         for client in self.run.clients if node.name in self.run.nodes else ():
             ledger = self._ledger(node, client)

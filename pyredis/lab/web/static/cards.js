@@ -176,7 +176,7 @@ function fateTag(fates) {
 
 const keptLine = (fates) =>
   fates.some(({ change }) => change === "kept") && {
-    text: "old data is in kept/",
+    text: "a copy is in kept/",
     short: "copy kept",
     terms: "kept",
     timed: true,
@@ -370,9 +370,10 @@ export function consoleCard(run, actor, time, event, box) {
   };
 }
 
-function diskLine({ synced, snapshots, unsaved }) {
+function diskLine({ synced, journal, snapshots, unsaved }) {
   if (synced === undefined) return undefined;
   if (synced !== null) return defined("aof", line("AOF on"));
+  if (journal) return defined("journal", line("journal on"));
   if (!snapshots) return { text: "saves nothing to disk", short: "no disk", timed: true };
   const short = `${count(unsaved)} unsaved`;
   return (
@@ -482,6 +483,12 @@ function dataCard(run, name, state, time) {
         terms: "clusterdown",
         part: "status",
         alert: true,
+      },
+      state.busy === "guard" && {
+        text: "holds clients back",
+        short: "on hold",
+        terms: "startup-guard",
+        timed: true,
       },
       writeLeaseLine(state, time),
       backlogLine(run, state, time),
@@ -658,6 +665,11 @@ function processCard(run, node, time) {
       offsetLine(run, state),
     ];
     return { look, role: look, roleTerm: look, lines: lines.filter(isShown) };
+  }
+  // What it has is known only afterwards. A replica that loads a full sync keeps its arrow.
+  if (state.busy === "loading") {
+    const lines = [{ text: "loads its data", timed: true }];
+    return { look, role: roleName(state), target: state.primary, lines };
   }
   // An introduction explains only the timer that leads to a suspicion.
   const shown = run.isPlain && state.suspects?.length ? { ...state, deadline: null } : state;

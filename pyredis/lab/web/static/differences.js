@@ -49,6 +49,13 @@ function topicOf(line) {
 
 const words = (line) => line.replace(/^set /i, "");
 
+/** Return the lines that apply. `set` overrides an earlier `set` of the same single value. */
+const inForce = (lines) =>
+  lines.filter((line, at) => {
+    const isSet = (other) => /^set \S+ \S+$/i.test(other) && settingOf(other) === settingOf(line);
+    return !isSet(line) || !lines.slice(at + 1).some(isSet);
+  });
+
 /** Say what a scenario with these `lines` has in the place of a line of the other one. */
 function counterpart(line, lines) {
   const setting = settingOf(line);
@@ -56,9 +63,9 @@ function counterpart(line, lines) {
   // `set` also overrides the options of `monitor` and `load`.
   const option = { rate: "rate", "client-timeout": "timeout", "client-retry": "retry" }[setting];
   const pattern = option ? `^load .* (${option} \\S+)` : `^monitor .* (${setting} \\S+)`;
-  const values = lines.flatMap((each) =>
-    settingOf(each) === setting ? words(each) : (each.match(new RegExp(pattern))?.[1] ?? []),
-  );
+  const settings = lines.filter((other) => settingOf(other) === setting);
+  const options = lines.flatMap((other) => other.match(new RegExp(pattern))?.[1] ?? []);
+  const values = settings.length ? settings.map(words) : options;
   if (values.length) return [...new Set(values)].join("; ");
   return setting === "defaults" ? "defaults redis" : `${line.match(SETTING)[2]} not set`;
 }
@@ -67,7 +74,7 @@ function scenarioDifferences(one, other) {
   // The lab's own spelling of a scenario would differ from the user's in nearly every line.
   const isGiven = one.given && other.given;
   const [ours, theirs] = [one, other].map(({ given, scenario }) =>
-    isGiven ? statements(given) : joined(statements(scenario)),
+    isGiven ? inForce(statements(given)) : joined(statements(scenario)),
   );
   const onlyOurs = surplus(ours, theirs);
   const onlyTheirs = surplus(theirs, ours);

@@ -8,6 +8,8 @@ const KEY_EVENTS = 6; // of a chain, which are shown with the steps that caused 
 const REASONS_MAX = 3; // of one phase
 const EXCERPT_LINES = 3; // before the deciding line; one more follows it
 
+const SEARCHING = "Looking for its cause: the simulator is repeating the run without each step…";
+
 const longestFirst = (a, b) => b.until - b.from - (a.until - a.from);
 
 /** Keep each duration on one line with its unit. */
@@ -17,8 +19,8 @@ const sentence = (text) => `${text[0].toUpperCase()}${unbroken(text.slice(1))}.`
 
 export class Inspector {
   /**
-   * `actions` has the callbacks `onTab(tab)`, `onEvent(event)`, `onNode(name)` and
-   * `onObserver(name)`.
+   * `actions` has the callbacks `onTab(tab)`, `onEvent(event)`, `onNode(name)`,
+   * `onObserver(name)` and `onOtherRun()`.
    */
   constructor(actions) {
     this.actions = actions;
@@ -27,15 +29,21 @@ export class Inspector {
     );
     this.panel = html("div.panel", { role: "tabpanel", tabindex: 0 });
     const tabList = html("div.tabs", { role: "tablist" }, this.tabs);
-    this.element = html("aside.inspector", {}, tabList, this.panel);
+    this.runName = html("strong");
+    const other = html("button.rule", { onclick: actions.onOtherRun }, "Show the other");
+    this.subject = html("p.subject", {}, this.runName, other);
+    this.element = html("aside.inspector", {}, tabList, this.subject, this.panel);
   }
 
-  draw(run, view) {
+  /** `name` is given if the run is one of two. */
+  draw(run, view, name) {
+    this.subject.hidden = !name;
+    fill(this.runName, name);
     for (const tab of this.tabs) tab.setAttribute("aria-selected", tab.dataset.tab === view.tab);
     const event = view.event ?? run.lastMajorEvent(view.time);
     const [subject, content] = {
       story: [null, () => this.#story(run)],
-      why: [event?.id, () => this.#why(run, event)],
+      why: [event?.id, () => this.#why(run, event, view.searching)],
       whyNot: [view.node, () => this.#whyNot(run, view)],
       scenario: [null, () => listing(run.story.scenario, 1)],
     }[view.tab];
@@ -48,8 +56,10 @@ export class Inspector {
       const hadFocus = this.panel.contains(document.activeElement);
       fill(this.panel, content()).scrollTop = 0;
       if (hadFocus) this.panel.focus();
-    } else if (run !== shown.run || view.tab === "whyNot") patch(this.panel, content());
-    this.shown = { run, tab: view.tab, subject, event: event?.id, isPresent };
+    } else if (run !== shown.run || view.tab === "whyNot" || view.searching !== shown.searching)
+      patch(this.panel, content());
+    const { tab, searching } = view;
+    this.shown = { run, tab, searching, subject, event: event?.id, isPresent };
     for (const item of this.panel.querySelectorAll("button.event")) {
       const isCurrent = Number(item.dataset.id) === event?.id;
       if (isCurrent && (follows || item.ariaCurrent === "false")) this.#scrollTo(item);
@@ -78,13 +88,13 @@ export class Inspector {
     const hasWriters = run.names("client").length > 0 && !run.story.unmeasured;
     const isMeasured = hasWriters && summary.length > 0;
     return [
+      losses.map((loss) => this.#loss(run, loss)),
       longest.slice(0, 2).map((outage) => this.#outage(run, outage)),
       isMeasured &&
         !outages.length &&
         html("p.figure", {}, html("strong", {}, "No"), ` outage${measuredUntil(run.story)}`),
       !hasWriters && html("p.note", {}, "Outages and losses are not measured in this run."),
       longest.length > 2 && html("p.note", {}, `The timeline shows all ${longest.length} outages.`),
-      losses.map(loss),
       isMeasured && line("loss-total") && html("p.note", {}, `${line("loss-total")}.`),
       isMeasured && line("open") && html("p.alert", {}, `${line("open")}.`),
       unavailable.map(({ client, count, where }) =>
@@ -100,6 +110,40 @@ export class Inspector {
       ),
       !heartbeats && html("p.note", {}, "Heartbeats were left out to keep this page small."),
     ];
+  }
+
+  /** Tell who acknowledged lost writes, what doomed them, what came next, and what discarded them. */
+  #loss(run, loss) {
+    const { client, count, node, from, until, reached, because, doom, discard } = loss;
+    const when = count > 1 ? `from ${clock(from)} to ${clock(until)}` : `at ${clock(from)}`;
+    const copies = reached ? `, and copied to ${reached.join(", ") || "no other server"}` : "";
+    const link = (event) =>
+      event && [
+        html(
+          "button.turn",
+          { onclick: () => this.actions.onEvent(event) },
+          html("span.time", {}, clock(event.time)),
+          html("span", {}, unbroken(event.text)),
+        ),
+        event.note && html("p.note.reason", {}, unbroken(event.note)),
+      ];
+    const turn = (label, { event, text }) => [
+      html(
+        "p",
+        {},
+        html("strong", {}, `${event === null ? "Not yet " + label.toLowerCase() : label}: `),
+        `${text}.`,
+      ),
+      link(run.story.events[event]),
+    ];
+    return html(
+      "section.loss",
+      {},
+      html("p.figure", {}, html("strong", {}, counted(count, "write")), ` of ${client} lost`),
+      because && html("p.because", {}, sentence(because.text)),
+      html("p", {}, html("strong", {}, "Acknowledged"), unbroken(` by ${node} ${when}${copies}.`)),
+      doom && [turn("Doomed", doom), run.pathOf(loss).map(link), turn("Discarded", discard)],
+    );
   }
 
   #outage(run, { client, from, until, ended, phases, because }) {
@@ -134,21 +178,28 @@ export class Inspector {
     );
   }
 
-  #why(run, event) {
+  #why(run, event, isSearching) {
     if (!event) return html("p.note", {}, "Nothing has happened yet. Press → for the first event.");
     const effects = run.story.events.filter(
       (each) => each.cause === event.id && each.type !== "why",
     );
+    const losses = run.story.losses.filter(
+      (loss) =>
+        loss.doom &&
+        ([loss.doom.event, loss.discard.event].includes(event.id) ||
+          run.pathOf(loss).includes(event)),
+    );
     return [
-      html(
-        "p.note",
-        {},
-        [event.type, event.name ?? event.rule, clock(event.time, 6)].filter(Boolean).join(" · "),
-      ),
+      html("p.note", {}, `At ${clock(event.time, 6)}`),
       html("p.lead", {}, event.text),
       event.arrived === null && html("p.alert", {}, "This message was never delivered."),
-      this.#causes(run, event),
-      table(event.numbers ?? event.fields ?? {}),
+      event.note && html("p", {}, unbroken(event.note)),
+      event.type === "fault" && html("p", {}, "This is a step of the scenario."),
+      this.#causes(run, event, isSearching),
+      losses.length > 0 && [
+        html("h2", {}, "Its part in a loss"),
+        losses.map((loss) => this.#loss(run, loss)),
+      ],
       event.function && html("h2", {}, "The rule"),
       source(run, event),
       effects.length > 0 && [html("h2", {}, "What followed"), this.#events(effects, "effects")],
@@ -156,7 +207,7 @@ export class Inspector {
   }
 
   /** Show the steps that an experiment has found, and the major events since; the rest is folded. */
-  #causes(run, event) {
+  #causes(run, event, isSearching) {
     if (event.type === "fault") return null;
     const { events } = run.story;
     const chain = run.causes(event).filter((each) => each.type !== "fault");
@@ -170,8 +221,9 @@ export class Inspector {
     const subject = tested === event ? "" : `Before this, ${tested?.text}, `;
     const note = because
       ? "The simulator has repeated the run without each step."
-      : "These events came before it. No experiment has shown a cause.";
+      : "These events came before it.";
     return [
+      isSearching && !because && html("p.searching", { role: "status" }, SEARCHING),
       (because || shown.length > 0) && [
         html("h2", {}, because ? "Because" : "After"),
         because &&
@@ -243,16 +295,6 @@ export class Inspector {
   }
 }
 
-function loss({ client, count, node, from, until, reached, because }) {
-  const when = count > 1 ? `from ${clock(from)} to ${clock(until)}` : `at ${clock(from)}`;
-  const copies = reached ? `, and copied to ${reached.join(", ") || "no other server"}` : "";
-  return [
-    html("p.figure", {}, html("strong", {}, counted(count, "write")), ` of ${client} lost`),
-    because && html("p.because", {}, sentence(because.text)),
-    html("p.note", {}, unbroken(`Acknowledged by ${node} ${when}${copies}.`)),
-  ];
-}
-
 /** List the conditions of a failover for one node, and explain the first one that is not met. */
 function checklist(run, answer) {
   const first = run.unmetIndex(answer);
@@ -277,20 +319,6 @@ function checklist(run, answer) {
     html("ol.conditions", {}, run.story.conditions.map(item)),
     html("details", {}, html("summary", {}, "Its whole answer"), html("ul.facts", {}, facts)),
   ];
-}
-
-function table(values) {
-  const show = (value) => {
-    if (Array.isArray(value)) return value.map(show).join(", ") || "none";
-    if (value === null) return "none";
-    if (typeof value !== "object") return `${value}`;
-    const fields = Object.entries(value).map(([name, each]) => `${name} ${show(each)}`);
-    return `(${fields.join(", ")})`;
-  };
-  const rows = Object.entries(values).map(([name, value]) =>
-    html("div", {}, html("dt", {}, name), html("dd", {}, show(value))),
-  );
-  return rows.length > 0 && html("dl.values", {}, rows);
 }
 
 /** Show the lines of a function up to that of an event or a condition, and a link to it. */

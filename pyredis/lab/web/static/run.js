@@ -281,6 +281,18 @@ export class Run {
     return latest(this.majorEvents, time);
   }
 
+  /** Return the major events from the one that has doomed lost writes to the one that ends them. */
+  pathOf({ doom, discard, node, reached }) {
+    const [first, last] = [doom.event, discard.event ?? this.story.events.length];
+    const holders = [node, ...reached];
+    const isOnPath = (event) =>
+      event.type === "fault" ||
+      holders.includes(event.numbers?.server) ||
+      (holders.includes(event.node) &&
+        (event.rule === "RoleChanged" || ["incomplete", "erased"].includes(event.change)));
+    return this.majorEvents.filter((e) => first < e.id && e.id < last && isOnPath(e));
+  }
+
   /** Return an event and its causes, the most recent first. */
   causes(event) {
     const chain = [event];
@@ -374,10 +386,16 @@ export class Run {
     return { node: furthest.node, time: Math.round((furthest.from + furthest.until) / 2) };
   }
 
-  /** Return the first major event of this run that `other` does not have at the same time. */
+  /**
+   * Return the first major event of this run that `other` does not have at the same time. Before
+   * the first step, the servers only start, in an order that any change of a scenario can shift.
+   */
   firstDifference(other) {
-    return this.majorEvents.find((event, index) => {
-      const peer = other.majorEvents[index];
+    const starts = [this, other].flatMap((run) => run.firstStep?.time ?? []);
+    const from = starts.length ? Math.min(...starts) : 0;
+    const [own, others] = [this, other].map((run) => run.majorEvents.filter((e) => e.time >= from));
+    return own.find((event, index) => {
+      const peer = others[index];
       return peer?.time !== event.time || peer.node !== event.node || peer.rule !== event.rule;
     });
   }

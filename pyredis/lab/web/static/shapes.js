@@ -268,7 +268,15 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
     const box = { x: round(from - grow), width: round(to - from + 2 * grow), rx: 4 };
     return svg(`rect.frame.${look}`, { ...box, y: -grow, height: CELL.height + 2 * grow });
   };
-  const { status, replid, primary } = run.state(name, time);
+  const { status, busy, replid, primary } = run.state(name, time);
+  const track = svg("rect.track", {
+    x: -1,
+    y: -1,
+    width: round(Math.max(1, cells) * pitch + 1),
+    height: CELL.height + 2,
+    rx: 3,
+  });
+  if (status === "up" && busy === "loading") return [track]; // What it has is not known yet.
   // One write is always on its way to the replicas at some instant; that is not worth a warning.
   const isAtRisk = found.alone.length > (status === "down" ? 0 : 1) && !found.isLast;
   const isUnsynced = run.shows("disk") && found.unsynced.length > 0;
@@ -279,11 +287,13 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
     look,
     terms,
     span: span(writes),
-    texts: [
-      `${counted(writes.length, "acknowledged write")} ${long}`,
-      `${counted(writes.length, "write")} ${long}`,
-      `${count(writes.length)} ${short}`,
-    ].slice(isTerse || look === "quiet" ? 1 : 0),
+    texts: streams.isCounted
+      ? [
+          `${counted(writes.length, "acknowledged write")} ${long}`,
+          `${counted(writes.length, "write")} ${long}`,
+          `${count(writes.length)} ${short}`,
+        ].slice(isTerse || look === "quiet" ? 1 : 0)
+      : [long === "lost" ? "lost writes" : "discarded", short],
   });
   const isLost = found.gone.length > 0 && found.gone.every((write) => streams.loss(write));
   const fate = isLost && (status === "down" || !streams.isElsewhere(found.gone[0], time));
@@ -332,15 +342,9 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
     event.stopPropagation();
     if (event.type === "click" || event.key === "Enter") onLost();
   };
-  const clickable = found.gone.length ? found.gone : isAtRisk && found.alone;
+  const clickable = streams.isCounted && (found.gone.length ? found.gone : isAtRisk && found.alone);
   return [
-    svg("rect.track", {
-      x: -1,
-      y: -1,
-      width: round(Math.max(1, cells) * pitch + 1),
-      height: CELL.height + 2,
-      rx: 3,
-    }),
+    track,
     part(
       "stream",
       boxes("missing", cellsOf(found.missing).difference(held).difference(gone)),
@@ -415,7 +419,7 @@ export function twoHistories(run, name, time) {
       times && text("quiet", 0, 38, `${ids}, ${times}`),
     );
   };
-  const why = isGone && run.streams.loss(ours[0])?.why;
+  const why = isGone && run.streams.loss(ours[0])?.doom?.text;
   const clients = [...new Set(ours.map((write) => write.client))].join(" and ");
   const lacking = rival ? `${rival} does not have them.` : "No running server has them.";
   const lead = `${ours[0].node} acknowledged ${counted(ours.length, "write")} to ${clients}.`;
@@ -429,6 +433,6 @@ export function twoHistories(run, name, time) {
       branch(ours, 306, 32, isGone ? `Were on ${name}` : `Only on ${name}`, isGone),
       rival && branch(theirs, 306, 124, `Since then on ${rival}`),
     ),
-    why && html("p.note", {}, tagged(why, run)),
+    why && html("p.note", {}, tagged(`${why}.`, run)),
   ];
 }

@@ -2,10 +2,11 @@
 //
 // All servers of a group share one row of cells, so equal columns are equal writes. Each
 // replication ID has cells of its own, in the order of acknowledgement. What a server has is read
-// from its recorded ledgers. A story of real processes has none; there a cell is a sample of the
-// primary's offset, and no write is counted.
+// from its recorded ledgers. A story of real processes has none; there equal parts of the
+// primary's offset stand in for the writes, which are not counted.
 
 const COLORS = 5;
+const PARTS_MAX = 512; // into which the streams of real processes are cut
 
 const inRanges = (ranges, number) =>
   !!ranges?.some(([first, last]) => first <= number && number <= last);
@@ -18,8 +19,9 @@ export class Streams {
     this.run = run;
     this.isCounted = !!run.story.acks;
     this.forks = new Map(); // by replication ID: { parent, offset, time, node }
-    this.drops = new Map(); // by node: { time, before }, whenever its ledgers lost a write
-    for (const name of run.names("data")) this.#scan(name);
+    for (const name of run.names("data")) this.#findForks(name);
+    // By node: { time, before }, whenever it lost a write. `before` is its previous state.
+    this.drops = new Map(run.names("data").map((name) => [name, this.#drops(name)]));
     const writes = (this.isCounted ? this.#acknowledged() : this.#sampled()).sort(
       (a, b) => a.time - b.time,
     );
@@ -35,19 +37,28 @@ export class Streams {
     });
   }
 
-  #scan(name) {
-    const drops = [];
-    let before = {};
-    for (const { time, role, replid, fork, writes = before } of this.run.history(name)) {
+  #findForks(name) {
+    for (const { time, role, replid, fork } of this.run.history(name)) {
       if (role === "primary" && fork && !this.forks.has(replid)) {
         this.forks.set(replid, { parent: fork[0], offset: fork[1], time, node: name });
       }
-      const isKept = ([client, ranges]) =>
-        ranges.every(([from, to]) => ledger(writes, client).some(([a, b]) => a <= from && to <= b));
-      if (writes !== before && !Object.entries(before).every(isKept)) drops.push({ time, before });
-      before = writes;
     }
-    this.drops.set(name, drops);
+  }
+
+  #drops(name) {
+    const states = this.run.history(name);
+    const isKept = (before, state) => {
+      if (!this.isCounted) return before.replid === state.replid || this.#covers(state, before);
+      if (before.writes === state.writes) return true;
+      const isWithin = (ranges, [from, to]) => ranges.some(([a, b]) => a <= from && to <= b);
+      return Object.entries(before.writes ?? {}).every(([client, ranges]) =>
+        ranges.every((range) => isWithin(ledger(state.writes, client), range)),
+      );
+    };
+    return states.flatMap((state, at) => {
+      const before = states[at - 1];
+      return before?.replid && !isKept(before, state) ? [{ time: state.time, before }] : [];
+    });
   }
 
   #acknowledged() {
@@ -63,14 +74,30 @@ export class Streams {
     );
   }
 
+  /** Cut the primaries' streams into equal parts. Their samples are sparser the older they are. */
   #sampled() {
-    return this.run.names("data").flatMap((node) =>
-      this.run
-        .history(node)
-        .filter((state, at, all) => state.replid && state.offset > all[at - 1]?.offset)
-        .filter((state) => state.role === "primary")
-        .map(({ replid, time, offset }) => ({ node, replid, time, offset })),
-    );
+    const histories = this.run.names("data").flatMap((node) => {
+      const states = this.run.history(node).filter((s) => s.role === "primary" && s.replid);
+      return [...Map.groupBy(states, (state) => state.replid)].map(([replid, samples]) => {
+        const start = this.forks.get(replid)?.offset ?? 0;
+        return { node, replid, samples, start, end: samples.at(-1).offset };
+      });
+    });
+    const total = histories.reduce((sum, { start, end }) => sum + Math.max(0, end - start), 0);
+    // With a power of two, the parts stay where they are until the streams are twice as long.
+    const size = 2 ** Math.ceil(Math.log2(Math.max(1, total / PARTS_MAX)));
+    return histories.flatMap(({ node, replid, samples, start, end }) => {
+      const forks = [...this.forks.values()].filter((fork) => fork.parent === replid);
+      const ends = new Set([end, ...forks.map((fork) => fork.offset)]);
+      for (let offset = start + size; offset < end; offset += size) ends.add(offset);
+      return [...ends]
+        .filter((offset) => start < offset && offset <= end)
+        .sort((a, b) => a - b)
+        .map((offset) => {
+          const { time } = samples.find((sample) => sample.offset >= offset);
+          return { node, replid, time, offset };
+        });
+    });
   }
 
   #group(name) {
@@ -110,9 +137,9 @@ export class Streams {
   }
 
   /** Return the report of the run's end that lists a write as lost, if there is one. */
-  loss({ client, number }) {
-    return this.run.story.losses.find(
-      (each) => each.client === client && inRanges(each.ranges, number),
+  loss({ client, number, node }) {
+    return this.run.story.losses.find((loss) =>
+      this.isCounted ? loss.client === client && inRanges(loss.ranges, number) : loss.node === node,
     );
   }
 
@@ -142,7 +169,7 @@ export class Streams {
       const isAt = (other) => this.#holds(other, write);
       const isAlone = () => this.isCounted && names.length > 1 && !others.some(isAt);
       const wasHere = (drop) =>
-        inLedgers(drop.before, write) || (write.node === name && write.time < drop.time);
+        this.#holds(drop.before, write) || (write.node === name && write.time < drop.time);
       if (!isAt(state)) {
         if (drops.some(wasHere) && !primaries.some(isAt)) found.gone.push(write);
         else if (isAt(source)) found.missing.push(write);
@@ -150,6 +177,7 @@ export class Streams {
       else {
         found.held.push(write);
         if (isAlone()) found.alone.push(write);
+        if (state.journal && !inLedgers(state.journal, write)) found.unsynced.push(write);
         if (!this.#covers(state, write)) continue;
         if (!isDown && write.offset >= (state.backlog ?? Infinity)) found.backlog.push(write);
         if (write.offset > (state.synced ?? Infinity)) found.unsynced.push(write);

@@ -22,6 +22,7 @@ const SHORTEST_INTERVAL_US = 200;
 const FILM = { eventsMax: 80, eventSeconds: 1.7, briefSeconds: 0.7, stepUs: 250_000, stepsMax: 10 };
 const PLAY_MS_PER_EVENT = 900;
 const SLOW = 0.05; // the speed of slow motion
+const IS_STACKED = matchMedia("screen and (width <= 900px)"); // The inspector is below the rest.
 const SAME = "The same scenario and seed";
 const ICONS = {
   previous: "M3 3h2v10H3ZM13 3v10L6 8Z",
@@ -78,6 +79,7 @@ export class Viewer {
       onEvent: (event) => this.select(event, { tab: "why" }),
       onNode: (node) => this.update({ node }),
       onObserver: (observer) => this.update({ observer }),
+      onOtherRun: () => this.#showOtherRun(),
     });
     this.glossary = null; // made with the first story
     this.resizes = new ResizeObserver(() => this.resize());
@@ -105,6 +107,7 @@ export class Viewer {
       panel: PANELS.findLastIndex((each) => each.suits(run.story)),
       playing: false,
       slow: false,
+      searching: false, // for causes
     };
     this.panes = this.runs.map((each) => this.#pane(each));
     this.heading = html("div.heading");
@@ -143,6 +146,8 @@ export class Viewer {
       for (const part of [pane, pane.stage, pane.diagram, ...pane.panels]) part.run = this.runs[at];
     });
     const { end, events } = run.story;
+    // A zoomed axis follows too.
+    const shift = follow && wasAtEnd && view.interval ? Math.max(0, end - view.interval[1]) : 0;
     const known = (name) => (run.nodes.has(name) ? name : null);
     const isSelected = ({ time, text }) => time === view.event.time && text === view.event.text;
     this.view = {
@@ -150,6 +155,7 @@ export class Viewer {
       run,
       event: view.event && events.find(isSelected),
       time: follow && wasAtEnd ? end : Math.min(view.time, end),
+      interval: shift ? view.interval.map((time) => time + shift) : view.interval,
       node: known(view.node),
       observer: known(view.observer),
     };
@@ -188,7 +194,7 @@ export class Viewer {
     // On a phone, the inspector opens below the screen. A page that merely begins with an open
     // inspector names no tab, and must keep its picture in view.
     if (changes.inspecting && changes.tab)
-      this.inspector.element.scrollIntoView({ block: "nearest" });
+      this.inspector.element.scrollIntoView({ block: IS_STACKED.matches ? "start" : "nearest" });
   }
 
   /** Show `factor` times as much of the time axis, around the cursor. */
@@ -349,7 +355,7 @@ export class Viewer {
     this.playButton.querySelector("path").setAttribute("d", ICONS[view.playing ? "pause" : "play"]);
     // Setting the same value would move the highlight in an open list.
     if (this.observers.value !== (view.observer ?? "")) this.observers.value = view.observer ?? "";
-    this.inspector.draw(view.run, view);
+    this.inspector.draw(view.run, view, this.#nameOf(view.run));
     this.onDraw?.();
   }
 
@@ -411,6 +417,14 @@ export class Viewer {
       ),
     );
     return Object.assign(pane, { element, caption, stage, diagram, panels });
+  }
+
+  /** Return what tells a run from the other one, or undefined if there is only one. */
+  #nameOf(run) {
+    if (this.runs.length === 1) return undefined;
+    const side = this.runs.indexOf(run);
+    const [difference] = differences(this.runs[0].story, this.runs[1].story);
+    return `${side ? "Second" : "First"} run${difference ? `: ${difference[side]}` : ""}`;
   }
 
   /** Return the head of one of two runs: its name, all in which it differs, and its results. */
@@ -542,6 +556,11 @@ export class Viewer {
     );
   }
 
+  #showOtherRun() {
+    const { run, time } = this.view;
+    this.seek(time, { run: this.runs.find((other) => other !== run) ?? run });
+  }
+
   #toggle(key) {
     this.update({ [key]: !this.view[key], tab: this.view.tab });
   }
@@ -575,7 +594,7 @@ export class Viewer {
       b: () => this.update({ observer: observer ? null : node || selected?.node || null }),
       e: () => this.#toggle("elastic"),
       i: () => this.#toggle("inspecting"),
-      r: () => this.seek(time, { run: this.runs.find((each) => each !== run) ?? run }),
+      r: () => this.#showOtherRun(),
       t: switchTheme,
       "?": () => this.element.querySelector(".help").togglePopover(),
     }[key.toLowerCase()];

@@ -19,6 +19,7 @@ export function actionsOn(run, name, time) {
     up: [
       ...verbs("Kill", "Pause", "Power off"),
       { ...item("Crash and restart", `kill ${name}`), next: `start ${name}` },
+      { ...item("Power off and restart", `power-off ${name}`), next: `start ${name}` },
       item("Shut down and restart", `restart ${name}`),
     ],
     paused: verbs("Resume", "Kill"),
@@ -48,6 +49,13 @@ export function actionsOn(run, name, time) {
       },
   ];
   return [process, network, operator].map((items) => (items || []).filter(Boolean));
+}
+
+/** Return a whole second by which the steps of a run have had all their effects. */
+export function afterEffects(run) {
+  const services = run.story.outages.filter(({ ended }) => ended).map(({ until }) => until);
+  const last = run.firstStep ? Math.max(run.majorEvents.at(-1).time, ...services) : 0;
+  return Math.min(Math.ceil(last / 1e6 + 0.5) * 1e6, run.story.end);
 }
 
 /**

@@ -3,10 +3,13 @@
 // The sidebar shows a draft of an experiment (see api.py), and the viewer the last one that has run.
 // After a change it first asks for the story up to the cursor, which is quick, then for the rest,
 // and last for the causes.
+//
+// A step is taken at the cursor. But the timeline and the inspector show the whole run, so unless
+// the user has moved the cursor, it first goes on to the time after everything that has happened.
 
-import { clock, fill, html } from "../dom.js";
+import { clock, counted, fill, html } from "../dom.js";
 import { Viewer } from "../viewer.js";
-import { actionsOn, stepTime } from "./actions.js";
+import { actionsOn, afterEffects, stepTime } from "./actions.js";
 import { findCauses } from "./causes.js";
 import { control, showProblem } from "./controls.js";
 import { askForGroup, askToRun, save, share } from "./dialogs.js";
@@ -23,9 +26,10 @@ const FIRST_WRITE_US = 2e5; // by then a new client has connected
 const RESULTS_KEPT = 12;
 const REMEDIES = {
   expectation: ["Remove the expectations", "remove-expectations"],
+  "damaged-aof": ["Let it drop the damaged end", "accept-damaged-aof"],
   late: ["Run ten seconds longer", "extend"],
 };
-const HINT = "Click a node to kill, pause or cut it off. Each click adds a line to the scenario.";
+const NARROW = matchMedia("screen and (width <= 1150px)"); // The sidebar is below the viewer.
 
 /** Build the page. `open()` gives the response to "open", perhaps with a precomputed `result`. */
 export async function startSandbox(request, open) {
@@ -79,6 +83,9 @@ class Sandbox {
     this.results = new Map(); // of recent experiments, so that undoing needs no run
     this.job = 0; // counts runs; a run stops when a later one starts
     this.edits = Promise.resolve();
+    this.running = Promise.resolve(); // the latest run
+    this.placedAt = undefined; // where the sandbox has put the cursor, until the user moves it
+    this.rewrite = undefined; // the last step, if it has changed what followed it
     this.menu = new Menu();
     this.sidebar = new Sidebar(catalog, this.draft, {
       run: () => this.run(),
@@ -111,12 +118,27 @@ class Sandbox {
     );
     const main = html("div.workspace");
     const link = (moment) => toLink(this.shown, moment);
-    this.viewer = new Viewer(main, { onNode: (name) => this.#onNode(name), tools, link });
+    const onDraw = () => {
+      if (this.viewer.view.time !== this.placedAt) this.placedAt = undefined;
+    };
+    this.viewer = new Viewer(main, { onNode: (name) => this.#onNode(name), tools, link, onDraw });
+    this.advice = html("div.notice.advice", { role: "status" });
     this.progress = html("progress", { max: 1, hidden: "", "aria-label": "Simulation" });
     this.question = html("div.question", { role: "status", hidden: "" });
     const parts = [this.sidebar.element, main, this.progress, this.question, this.menu.element];
     this.element = html("div.sandbox", {}, parts);
     fill(document.body, this.element);
+    const placeAdvice = () => (NARROW.matches ? main : this.sidebar.message).after(this.advice);
+    NARROW.addEventListener("change", placeAdvice);
+    placeAdvice();
+    // After a click, Space and the arrow keys must step through the run, and not repeat the click.
+    addEventListener("click", ({ target, detail: clicks }) => {
+      const isControl = target instanceof Element && target.closest(".sidebar, .tools, .advice");
+      const { activeElement: focused } = document;
+      const isPressable =
+        focused instanceof HTMLElement && focused.matches("button, [type=checkbox]");
+      if (clicks && isControl && isPressable && !focused.closest("dialog")) focused.blur();
+    });
     addEventListener("keydown", (event) => this.#onKey(event));
     addEventListener("hashchange", () => this.#offer(location.hash));
     addEventListener("paste", (event) => this.#onPaste(event));
@@ -207,29 +229,73 @@ class Sandbox {
     return experiment;
   }
 
-  /** Add steps from the cursor on, and select the first. */
-  act(...actions) {
-    const { run, time: cursor } = this.viewer.view;
-    const time = stepTime(run, cursor);
+  /** Return the time for a step: that which the user has chosen, or else one after all effects. */
+  #nextTime() {
+    const { run, time } = this.viewer.view;
+    return stepTime(run, this.placedAt === undefined ? time : Math.max(time, afterEffects(run)));
+  }
+
+  /** Wait until the effects of all earlier clicks are known. */
+  async #settled() {
+    await this.edits;
+    await this.running;
+  }
+
+  /** Note that the cursor is where the sandbox has put it. */
+  #placed() {
+    this.placedAt = this.viewer.view.time;
+  }
+
+  /** Add steps, and select the first. */
+  async act(...actions) {
+    await this.#settled();
+    const time = this.#nextTime();
+    const { run } = this.viewer.view;
+    const later = run.firstStep ? run.majorEvents.filter((event) => event.time > time) : [];
+    const before = this.draft.value;
     this.#edit({ type: "add-steps", time, actions }, time, () => {
       const { events } = this.viewer.view.run.story;
       const step = events.findLast((event) => event.type === "fault" && event.time === time);
-      this.viewer.select(step, { node: null });
+      this.viewer.select(step, { node: null, tab: "story" });
+      this.#placed();
       this.viewer.inspector.panel.scrollTop = 0; // where the outage and the losses will appear
+      if (!later.length) return;
+      const count = later.length;
+      this.rewrite = { of: this.shown, actions, time, count, before, end: afterEffects(run) };
+      this.#advise();
     });
   }
 
-  #addClient() {
-    const time = stepTime(this.viewer.view.run, this.viewer.view.time);
+  /** Take back a step that has changed the past, and take it after all effects instead. */
+  #postpone({ before, actions, end }) {
+    this.sidebar.replace(before);
+    this.run(end, () => this.viewer.seek(end)).then(() => this.act(...actions));
+  }
+
+  /** Do what the button of an advice says (see advice.py). It is about the end of the run. */
+  #follow(request) {
+    if (request.type === "new-group") return this.#newGroup();
+    if (request.type === "add-client") return this.#addClient();
+    if (request.type !== "add-steps") return this.#edit(request);
+    const { run, time } = this.viewer.view;
+    this.viewer.seek(Math.max(afterEffects(run), run.firstStep ? 0 : Math.min(time, FORMED_US)));
+    return this.act(...request.actions);
+  }
+
+  async #addClient() {
+    await this.#settled();
+    const time = this.#nextTime();
     const shown = time + FIRST_WRITE_US;
-    this.#edit({ type: "add-client", time }, shown, () => this.viewer.seek(shown));
+    this.#edit({ type: "add-client", time }, shown, () => {
+      this.viewer.seek(shown);
+      this.#placed();
+    });
   }
 
   /** A new host changes the whole run, so begin to simulate it before the user clicks the button. */
   async #prepareClient() {
-    const { view } = this.viewer;
     const experiment = this.shown;
-    const time = stepTime(view.run, view.time);
+    const time = this.#nextTime();
     const change = { type: "add-client", time, scenario: experiment.scenario };
     const changed = await this.request(change).catch(() => null); // the click will report it
     if (changed) this.#prepare({ ...experiment, ...changed }, time);
@@ -259,10 +325,16 @@ class Sandbox {
   async #newGroup() {
     const choice = await askForGroup(this.catalog.sizes);
     if (!choice) return;
+    const { choices } = this.sidebar;
     try {
       let made = await this.request({ type: "new-group", ...choice });
       const time = choice.kind === "cluster" ? 3e6 : 1e6; // a new cluster refuses writes for 2 s
       if (choice.withClient) made = await this.request({ type: "add-client", time, ...made });
+      // The switches stay as they are. A Raft group has none.
+      for (const [name, position] of Object.entries(choice.kind === "raft" ? {} : choices)) {
+        if (position)
+          made = await this.request({ type: "choose", switch: name, position, ...made });
+      }
       await this.load({ ...made, seed: 1, without: [] });
     } catch (error) {
       this.#report(error);
@@ -272,8 +344,13 @@ class Sandbox {
   // Running
 
   /** Call `task(simulate)` with a progress bar, report its error, and cancel the previous task. */
-  async #work(task) {
+  #work(task) {
+    return (this.running = this.#perform(task));
+  }
+
+  async #perform(task) {
     const job = ++this.job;
+    if (this.viewer.view?.searching) this.viewer.update({ searching: false });
     const simulate = async (experiment, until) => {
       const key = toFragment(experiment);
       if (this.results.has(key)) return this.results.get(key);
@@ -303,7 +380,9 @@ class Sandbox {
     const experiment = this.shown;
     const result = this.results.get(toFragment(experiment));
     if (result?.isExplained || !this.viewer.view.run.firstStep) return;
+    this.viewer.update({ searching: true });
     const story = await findCauses(this.request, experiment, () => job === this.job);
+    if (job === this.job) this.viewer.update({ searching: false });
     if (!story) return;
     if (result) Object.assign(result, { story, isExplained: true });
     this.viewer.refresh([story], { follow: false, keepAxis: true });
@@ -315,8 +394,8 @@ class Sandbox {
     this.progress.value = 0.02;
   }
 
-  /** Have a simulation wait just before the cursor, so that a click there is answered quickly. */
-  async #prepare(experiment = this.shown, time = this.viewer.view.time) {
+  /** Have a simulation wait just before the next step, so that a click is answered quickly. */
+  async #prepare(experiment = this.shown, time = this.#nextTime()) {
     const until = Math.max(0, time - 1);
     const body = (this.preparing = { type: "prepare", ...experiment, until });
     const { job } = this;
@@ -336,37 +415,70 @@ class Sandbox {
     const { run } = viewer.view;
     if (!run.firstStep) viewer.seek(Math.min(FORMED_US, result.story.end));
     viewer.update({ inspecting: run.nodes.size <= 9 || innerWidth >= 1700 });
+    this.#placed();
     this.#describe(result);
   }
 
   #show(result) {
     // The axis stays while only the beginning is known, so that the timeline moves only once.
     const keepAxis = !result.complete && result.story.end <= this.viewer.axis.end;
+    const wasPlaced = this.placedAt !== undefined;
     this.viewer.refresh([result.story], { follow: false, keepAxis });
+    if (wasPlaced) this.#placed();
     this.#describe(result);
   }
 
-  #describe({ story, notes, complete, choices }) {
+  #describe({ story, notes, complete, choices, advice }) {
     const { sidebar } = this;
     sidebar.showChoices(choices);
     sidebar.showSafeguards(story.kind);
     this.element.classList.toggle("incomplete", !complete);
     const [note] = notes;
-    if (note && note.type !== "remark") {
+    const isProblem = note && note.type !== "remark";
+    this.#advise(isProblem ? null : (advice ?? null));
+    if (isProblem) {
       const [label, type] = REMEDIES[note.type] ?? [];
       const button = label && control(label, () => this.#edit({ type }));
       sidebar.notify("alert", html("p", {}, note.text), button);
+      if (NARROW.matches && button) fill(this.advice, [...sidebar.message.children]);
       if (note.line) sidebar.editor.mark(note.line, "wrong");
     } else {
-      const texts = [...notes.map((each) => each.text), !this.viewer.view.run.firstStep && HINT];
-      sidebar.notify("", ...texts.map((text) => text && html("p", {}, text)));
+      sidebar.notify("", ...notes.map(({ text }) => html("p", {}, text)));
     }
+  }
+
+  /** Show the next step, and before it a warning if the last one has changed the past. */
+  #advise(advice = this.lastAdvice) {
+    this.lastAdvice = advice;
+    const { rewrite } = this;
+    const warning = rewrite?.of === this.shown && [
+      html(
+        "p.rewrite",
+        {},
+        `This step is at ${rewrite.time / 1e6} s, before ${counted(rewrite.count, "event")} ` +
+          "that you had seen. What follows it has been simulated again.",
+      ),
+      control(
+        "Take it after them instead",
+        once(() => this.#postpone(rewrite)),
+      ),
+    ];
+    const next = advice && [
+      html("p", {}, advice.text),
+      control(
+        advice.label,
+        once(() => this.#follow(advice.request)),
+        { class: "main" },
+      ),
+    ];
+    fill(this.advice, warning, next);
   }
 
   #report({ message, cause: response }) {
     const { sidebar } = this;
     const line = response?.line ?? 0;
     sidebar.notify("alert", html("p", {}, message));
+    fill(this.advice);
     sidebar.showSafeguards(this.viewer.view?.run.story.kind);
     sidebar.showChoices();
     if (line) sidebar.showTab("Scenario");
@@ -420,8 +532,13 @@ class Sandbox {
 
   // The stage
 
-  #onNode(name) {
+  async #onNode(name) {
+    await this.#settled();
+    // The menu is for the time of the next step, so the stage must show that time too.
+    const isBehind = this.viewer.view.time < afterEffects(this.viewer.view.run);
+    if (this.placedAt !== undefined && isBehind) this.viewer.seek(this.#nextTime());
     const { run, time } = this.viewer.view;
+    if (!run.nodes.has(name)) return;
     const { pending } = this;
     if (pending?.type && run.nodes.get(name).type !== pending.type) {
       return this.#ask(pending, `${name} is not a server with data. `);

@@ -83,14 +83,14 @@ export class Sidebar {
 
   #switch(name) {
     const [label, positions] = SWITCHES[name];
+    // Radio buttons would take the arrow keys, which step through the run.
     const position = ([value, [text, title]]) => {
-      const onchange = () => this.on.choose(name, value);
-      const input = html("input", { type: "radio", name, value, onchange });
-      return html("label", { title }, input, text);
+      const onclick = () => this.choices[name] !== value && this.on.choose(name, value);
+      return control(text, onclick, { name, value, title });
     };
     return html(
       "div",
-      { role: "radiogroup", "aria-label": label, "data-switch": name },
+      { role: "group", "aria-label": label, "data-switch": name },
       html("span.note", {}, label),
       Object.entries(positions).map(position),
     );
@@ -100,8 +100,8 @@ export class Sidebar {
   showChoices(choices = this.choices) {
     this.choices = choices;
     for (const row of this.switches.children) row.hidden = !(row.dataset.switch in choices);
-    for (const input of this.switches.querySelectorAll("input")) {
-      input.checked = choices[input.name] === input.value;
+    for (const button of this.switches.querySelectorAll("button")) {
+      button.ariaPressed = choices[button.name] === button.value;
     }
   }
 
