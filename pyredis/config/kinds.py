@@ -181,6 +181,8 @@ class Memory(Integer):
     expected = "argument must be a memory value"
 
     def number(self, word: str) -> int:
+        if self.low < 0 and word.startswith("-") and self._strict.fullmatch(word):
+            return int(word)
         try:
             return parse_memory(word)
         except ValueError as error:

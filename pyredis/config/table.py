@@ -383,8 +383,8 @@ class Settings:
     slowlog_max_len: int = number(128, 0, LONG_MAX, aliases=("commandlog-slow-execution-max-len",))
     slowlog_entry_max_argc: int = number(32, 2)
     slowlog_entry_max_string_len: int = number(128, 1, LONG_MAX)
-    commandlog_request_larger_than: int = number(-1, -1, LONG_MAX, note=_MEASURES)
-    commandlog_reply_larger_than: int = number(-1, -1, LONG_MAX, note=_MEASURES)
+    commandlog_request_larger_than: int = size(-1, -1, LONG_MAX, note=_MEASURES)
+    commandlog_reply_larger_than: int = size(-1, -1, LONG_MAX, note=_MEASURES)
     commandlog_large_request_max_len: int = number(128, 0, LONG_MAX)
     commandlog_large_reply_max_len: int = number(128, 0, LONG_MAX)
     key_memory_histograms: bool = yes_no(

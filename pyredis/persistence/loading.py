@@ -33,6 +33,10 @@ _CHUNK_BYTES: Final = 1 << 16  # takes a few milliseconds to parse if collection
 REPORT_INTERVAL_NS: Final = 5_000_000_000
 _LAST_AUX: Final = b"used-mem"
 _MEGABYTE: Final = 1 << 20
+_AFTER_SKIPPED_SEARCH: Final = (
+    "No key is affected. No index definition of Redis 8 can be read. Send each missing index's "
+    "FT.CREATE again, which indexes the existing keys."
+)
 _SKIPPED_SHOWN: Final = 10
 
 
@@ -264,7 +268,7 @@ def log_summary(engine: Engine, dataset: Dataset) -> None:
     for caveat in dataset.caveats:
         engine.log("warning", caveat)
     for what in sorted(dataset.lost):
-        engine.log("warning", f"Skipped data of the search module: {what}. No key is affected.")
+        engine.log("warning", f"Skipped data of the search module: {what}. {_AFTER_SKIPPED_SEARCH}")
     counts = f"keys loaded: {dataset.keys}, keys expired: {dataset.expired}"
     if skipped:
         counts += f", empty keys skipped: {len(skipped)}"

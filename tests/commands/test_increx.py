@@ -58,3 +58,14 @@ def test_delifeq_deletes_only_an_equal_string(client: EngineClient) -> None:
 def test_a_script_with_resp3_gets_doubles() -> None:
     script = "redis.setresp(3) return redis.call('INCREX', 'k', 'BYFLOAT', 1.5)[1].double * 2"
     assert new_client()("EVAL", script, 0) == 3
+
+
+def test_only_valkey_has_conditions() -> None:
+    client = new_client(announced_version="valkey-9.2")
+    assert client("INCREX", "n", "XX") == [0, 0]
+    assert client("INCREX", "n", "NX", "EX", 100) == [1, 1]
+    assert client("INCREX", "n", "NX", "BYFLOAT", 2) == [b"1", b"0"]
+    assert client("INCREX", "n", "XX") == [2, 1]
+    assert client("TTL", "n") == 100
+    assert client("INCREX", "n", "NX", "XX") == b"ERR syntax error"
+    assert new_client()("INCREX", "n", "NX") == b"ERR syntax error"

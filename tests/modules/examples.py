@@ -90,10 +90,10 @@ EXAMPLES = {
     ),
     "topk": Example(
         b"TopK-TYPE",
-        f"""TOPK.RESERVE {{k}} 3 4 2 0.9; TOPK.ADD {{k}} {numbers(40)};"""
+        f"""TOPK.RESERVE {{k}} 3 4 2 1; TOPK.ADD {{k}} {numbers(40)};"""
         """TOPK.INCRBY {k} a 9 b 5; TOPK.QUERY {k} a; TOPK.COUNT {k} a; TOPK.LIST {k};
-        TOPK.INFO {k}""",
-        change="TOPK.INCRBY {k} new 1000",
+        TOPK._ADD_SEEDED {k} 7 c; TOPK._INCRBY_SEEDED {k} 8 d 2; TOPK.INFO {k}""",
+        change="TOPK._INCRBY_SEEDED {k} 1 new 1000",
         read="TOPK.LIST {k} WITHCOUNT",
     ),
     "tdigest": Example(

@@ -63,6 +63,10 @@ def buckets(
     if empty and data:
         times = list(range(min(data), max(data) + 1))
     starts = sorted({(t - align) // size * size + align for t in times if low <= t <= high})
+    if name == "last":  # It ignores the part of the first bucket that precedes the range.
+        data = {t: value for t, value in data.items() if not low - (low - align) % size <= t < low}
+    if name == "last" or (name == "twa" and high != END):  # The twa of a rule stops at a NaN.
+        data = {t: value for t, value in data.items() if not math.isnan(value)}
     return [(at, aggregate(data, name, max(at, low), at + size, high)) for at in starts]
 
 
@@ -77,12 +81,10 @@ def check_a_query(client: EngineClient, rng: Random, data: Data) -> None:
     words: list[Any] = []
     if rng.random() < 0.2:
         words += "FILTER_BY_VALUE", 2, 7
-        data = {t: value for t, value in data.items() if 2 <= value <= 7 or not low <= t <= high}
+        data = {t: value for t, value in data.items() if 2 <= value <= 7}
     if rng.random() < 0.1:
         words += "FILTER_BY_TS", *range(0, 300, 2)
-        data = {
-            t: value for t, value in data.items() if t in range(0, 300, 2) or not low <= t <= high
-        }
+        data = {t: value for t, value in data.items() if t in range(0, 300, 2)}
     expected = sorted((t, value) for t, value in data.items() if low <= t <= high)
     if rng.random() < 0.7:
         name, size, align = rng.choice(NAMES), rng.randint(1, 25), rng.randrange(30)
@@ -90,7 +92,7 @@ def check_a_query(client: EngineClient, rng: Random, data: Data) -> None:
         words += "ALIGN", align, "AGGREGATION", name, size, "BUCKETTIMESTAMP", "-~+"[halves]
         words += ["EMPTY"] * empty
         found = buckets(data, name, size, align, low, high, empty)
-        expected = [(at + size * halves // 2, value) for at, value in found]
+        expected = [(max(0, at) + size * halves // 2, value) for at, value in found]
     command, count = rng.choice(("TS.RANGE", "TS.REVRANGE")), rng.choice((1, 4, 7, END))
     expected = expected[:: 1 if command == "TS.RANGE" else -1][:count]
     assert_equal(client(command, "s", low, high, *words, "COUNT", count), expected)

@@ -73,7 +73,7 @@ def exec_(ctx: NodeContext) -> Reply:
     if len(queue) >= _BULK_COMMANDS_MIN:
         _require_room_in_indexes(ctx, queue)
     reply = Wire([b"*%d\r\n" % len(queue)])
-    result: Reply = None
+    refusal: Reply = None  # the error of a write that lacked memory
     unit.time_us = 0
     unit.depth += 1
     try:
@@ -86,19 +86,27 @@ def exec_(ctx: NodeContext) -> Reply:
                 engine.stats.count_error(problem)
                 encode_into(reply, problem, session.resp3)
                 continue
-            if not _lacked_memory(result):
-                result = general.call(engine, session, entry, argv)
-            encode_into(reply, result, session.resp3)
+            result = refusal or general.call(engine, session, entry, argv)
+            if _lacked_memory(result) and "readonly" not in entry.spec.flags:
+                refusal = result  # After a COPY that has failed, a DEL would lose data.
+            _append_result(reply, result, resp3=session.resp3)
     finally:
         unit.depth -= 1
     return reply
 
 
-def _lacked_memory(result: Reply) -> bool:
-    """Return whether the system has refused a command's allocation, which ends the transaction.
+def _append_result(reply: Wire, result: Reply, *, resp3: bool) -> None:
+    """Encode one command's result. If it is too large for the memory, the transaction goes on."""
+    length = len(reply)
+    try:
+        encode_into(reply, result, resp3)
+    except MemoryError:
+        del reply[length:]
+        encode_into(reply, Error(SHORTAGE), resp3)
 
-    The remaining commands get the same error: after a COPY that has failed, a DEL would lose data.
-    """
+
+def _lacked_memory(result: Reply) -> bool:
+    """Return whether the operating system has refused a command's allocation."""
     return isinstance(result, Error) and result.text.startswith(SHORTAGE.encode())
 
 

@@ -166,8 +166,9 @@ def increx(ctx: Context, key: bytes, *words: bytes) -> Reply:
 
     An increment that would end outside the bounds changes nothing, and is reported as 0. With
     SATURATE the result is the bound instead. ENX sets the TTL only if the key has none.
+    With an announced Valkey 9.2, NX and XX add only to a missing or an existing key.
     """
-    options = _IncrexOptions(words)
+    options = _IncrexOptions(words, has_conditions=ctx.engine.release.is_valkey("9.2"))
     addition = _FloatAddition(options) if options.is_float else _IntegerAddition(options)
     if options.keeps_ttl and options.amount is None:
         raise Error("ERR ENX flag requires an expiration")
@@ -176,7 +177,11 @@ def increx(ctx: Context, key: bytes, *words: bytes) -> Reply:
         when_ms = expiry_ms(ctx, options.lifetime, options.amount, "increx")
     db = ctx.db
     old = db.write_string(key)
-    text, applied = addition.apply(b"0" if old is None else bytes(old))
+    before = b"0" if old is None else bytes(old)
+    if options.condition == (b"XX" if old is None else b"NX"):
+        text, applied = addition.shown(before), None
+    else:
+        text, applied = addition.apply(before)
     if applied is not None:
         if options.keeps_ttl and old is not None and db.expiry(key) is not None:
             when_ms = 0
@@ -190,7 +195,8 @@ def increx(ctx: Context, key: bytes, *words: bytes) -> Reply:
 class _IncrexOptions:
     """The options of INCREX. Bounds and the expiry time are not converted to numbers yet."""
 
-    def __init__(self, words: Sequence[bytes]) -> None:
+    def __init__(self, words: Sequence[bytes], *, has_conditions: bool) -> None:
+        self.condition = b""
         self.by: int | LongDouble | None = None
         self.bounds: dict[bytes, bytes] = {}
         self.lifetime = b""
@@ -198,7 +204,10 @@ class _IncrexOptions:
         self.saturates = self.keeps_ttl = False
         rest = iter(words)
         for word in rest:
-            self._add(word.upper(), rest)
+            if has_conditions and word.upper() in (b"NX", b"XX") and not self.condition:
+                self.condition = word.upper()
+            else:
+                self._add(word.upper(), rest)
         self.is_float = isinstance(self.by, LongDouble)
 
     def _add(self, word: bytes, rest: Iterator[bytes]) -> None:
@@ -255,6 +264,11 @@ class _IntegerAddition:
         error = f"ERR {name.decode()} is not an integer or out of range"
         return integer(options.bounds[name], error)
 
+    @staticmethod
+    def shown(text: bytes) -> bytes:
+        """Return an unchanged value as the reply has it."""
+        return b"%d" % integer(text)
+
     def apply(self, text: bytes) -> tuple[bytes, bytes | None]:
         """Return the new value and the increment applied, or the old value and None."""
         old = integer(text)
@@ -282,6 +296,14 @@ class _FloatAddition:
     def _bound(options: _IncrexOptions, name: bytes, default: LongDouble) -> LongDouble:
         text = options.bounds.get(name)
         return default if text is None else _long_double(text, name.decode())
+
+    @staticmethod
+    def shown(text: bytes) -> bytes:
+        """Return an unchanged value as the reply has it."""
+        old = _long_double(text, "value")
+        if not old.finite:
+            raise Error("ERR value cannot be Infinity")
+        return format_long_double(old)
 
     def apply(self, text: bytes) -> tuple[bytes, bytes | None]:
         """Return the new value and the increment applied, or the old value and None."""

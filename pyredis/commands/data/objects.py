@@ -57,7 +57,9 @@ def object_encoding(ctx: Context, key: bytes) -> Reply:
 def announced_encoding(ctx: Context, value: Value) -> bytes:
     """Return the name of a value's encoding in the announced release."""
     encoding = type_of(value).encoding(value, ctx.config)
-    return b"skiplist" if encoding == b"btree" and not ctx.engine.release.has("8.12") else encoding
+    release = ctx.engine.release
+    has_btree = release.has("8.12") or release.is_valkey("9.2")
+    return b"skiplist" if encoding == b"btree" and not has_btree else encoding
 
 
 @command(

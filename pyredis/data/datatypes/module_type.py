@@ -41,6 +41,10 @@ class ModuleType[V](DataType[V]):
     def load(self, fields: FieldReader, version: int) -> V:
         """Read what ``save`` wrote in this encoding version. Raises ValueError if it is invalid."""
 
+    def version_of(self, value: V) -> int:
+        """Return the encoding version in which ``save`` writes this value."""
+        return self.version
+
     def encoding(self, value: V, limits: Limits) -> bytes:
         return b"raw"
 
@@ -56,7 +60,7 @@ class ModuleType[V](DataType[V]):
         return codes.MODULE
 
     def encode(self, value: V, kind: int, encoder: Encoder) -> Iterator[bytes]:
-        yield encode_length(self.module_id)
+        yield encode_length(module_id_of(self.name.decode(), self.version_of(value)))
         yield from encode_fields(self.save(value), encoder)
 
     def decode(self, source: Source, version: int) -> V:

@@ -75,13 +75,15 @@ class Buckets(NamedTuple):
 class Aggregation(NamedTuple):
     """The samples from ``low_ms`` to ``high_ms`` inclusive, divided into buckets.
 
-    ``run`` also has the nearest sample on each side of that range, for interpolation.
+    ``run`` also has the nearest number on each side of that range, for interpolation.
     """
 
     run: Run
     low_ms: int
     high_ms: int
     buckets: Buckets
+    carried: float = nan
+    """The last number before the first bucket, which ``last`` reports until the range has one."""
 
     def all_starts(self) -> range:
         """Return the starts of all buckets in the range, from the first to the last sample."""
@@ -118,10 +120,12 @@ class Aggregation(NamedTuple):
         keeps_all = with_empty or b"countall" in names
         counts_nan = b"countnan" in names
         counts_numbers = set(names) != {b"countnan"}
+        known = _without_nan(run) if b"twa" in names or b"last" in names else run
         for start_ms in starts:
             from_ms = max(start_ms, low_ms)
             end_ms = start_ms + duration_ms
-            begin, end = run.indexes(from_ms, min(end_ms - 1, high_ms))
+            last_ms = min(end_ms - 1, high_ms)
+            begin, end = run.indexes(from_ms, last_ms)
             numbers = numbers_in(run.values[begin:end]) if begin < end else []
             has_nan = len(numbers) < end - begin
             if not (keeps_all or (counts_numbers and numbers) or (counts_nan and has_nan)):
@@ -129,14 +133,22 @@ class Aggregation(NamedTuple):
             row = dict.fromkeys(names, nan)  # a repeated aggregator is computed once
             for name in row:
                 if name == b"twa":
-                    row[name] = _weighted_average(run, begin, end, from_ms, min(end_ms, high_ms))
+                    inside = known.indexes(from_ms, last_ms)
+                    row[name] = _weighted_average(known, *inside, from_ms, min(end_ms, high_ms))
                 elif numbers or name not in (b"sum", b"last"):
                     row[name] = statistic(name, numbers, end - begin)
                 elif name == b"sum":
                     row[name] = 0.0
-                elif begin:
-                    row[name] = run.values[begin - 1]
+                else:
+                    first, after = known.indexes(low_ms, last_ms)
+                    row[name] = known.values[after - 1] if first < after else self.carried
             yield start_ms, [row[name] for name in names]
+
+
+def _without_nan(run: Run) -> Run:
+    if not any(map(isnan, run.values)):
+        return run
+    return Run.of(sample for sample in zip(*run, strict=True) if not isnan(sample[1]))
 
 
 def interpolate(left: Sample, right: Sample, time_ms: int) -> Sample:
@@ -150,13 +162,13 @@ def interpolate(left: Sample, right: Sample, time_ms: int) -> Sample:
 def _weighted_average(run: Run, begin: int, end: int, from_ms: int, to_ms: int) -> float:
     """Return the mean height of the line through a bucket's samples (the trapezoidal rule).
 
-    The line extends to an edge of the bucket if the next sample beyond that edge is a number.
+    The line extends to an edge of the bucket if there is a sample beyond that edge.
     """
     times, values = run
-    before = begin > 0 and not isnan(values[begin - 1])
-    after = end < len(times) and not isnan(values[end])
+    before = begin > 0
+    after = end < len(times)
     indexes = range(begin - 1 if before else begin, end + 1 if after else end)
-    points = [(times[at], values[at]) for at in indexes if not isnan(values[at])]
+    points = [(times[at], values[at]) for at in indexes]
     if not points or (len(points) == 1 and (before or after)):
         return nan
     first = interpolate(points[0], points[1], from_ms) if before else points[0]

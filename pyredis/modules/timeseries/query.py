@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
-from math import nan
+from math import isnan, nan
 from typing import Final, NamedTuple
 
 from pyredis.commands.args import double
@@ -52,7 +52,7 @@ class _Bucketing(NamedTuple):
 
     def timestamp(self, start_ms: int) -> int:
         """Return the timestamp to report for the bucket that begins at ``start_ms``."""
-        return min(max(0, start_ms + self.offset_ms), TIME_MAX)
+        return min(max(0, start_ms) + self.offset_ms, TIME_MAX)
 
 
 class Query:
@@ -80,7 +80,12 @@ class Query:
             begin, end = run.indexes(self._low_ms, self._high_ms)
             indexes = self._in_reply_order(range(begin, end))[: self._count]
             return [(run.times[at], (run.values[at],)) for at in indexes]
-        aggregation = Aggregation(run, self._low_ms, self._high_ms, self._bucketing.buckets)
+        buckets = self._bucketing.buckets
+        carried = nan
+        if self._with_empty and b"last" in self.aggregators:
+            before = self._neighbor(series, 0, buckets.start(self._low_ms) - 1, from_end=True)
+            carried = before.values[0] if before.values else nan
+        aggregation = Aggregation(run, self._low_ms, self._high_ms, buckets, carried)
         rows = islice(self._aggregate(aggregation), self._count)
         return [(self._bucketing.timestamp(start_ms), values) for start_ms, values in rows]
 
@@ -119,16 +124,33 @@ class Query:
         # COUNT limits rows. It can limit the reading only if every sample becomes a row.
         limit = None if is_filtered or self._bucketing is not None else self._count
         run = series.window(self._low_ms, self._high_ms, limit, from_end=self._is_reversed)
+        if self._with_empty or b"twa" in self.aggregators:
+            inside = run.part(*run.indexes(self._low_ms, self._high_ms))
+            run = self._neighbor(series, 0, self._low_ms - 1, from_end=True)
+            run.extend(inside)
+            run.extend(self._neighbor(series, self._high_ms + 1, TIME_MAX, from_end=False))
         if latest is not None:
             run.append(*latest)
         if is_filtered:
             return Run.of(filter(self._accepts, zip(run.times, run.values, strict=True)))
         return run
 
+    def _neighbor(self, series: Series, low_ms: int, high_ms: int, *, from_end: bool) -> Run:
+        """Return the first or last number in a range that passes the filters, if there is one."""
+        limit = 1
+        while low_ms <= high_ms:
+            run = series.window(low_ms, high_ms, limit, from_end=from_end)
+            indexes = range(*run.indexes(low_ms, high_ms))
+            for at in (indexes[::-1] if from_end else indexes)[:limit]:
+                if not isnan(run.values[at]) and self._accepts((run.times[at], run.values[at])):
+                    return run.part(at, at + 1)
+            if len(indexes) < limit:
+                break
+            limit *= 16
+        return Run.of()
+
     def _accepts(self, sample: Sample) -> bool:
         time_ms, value = sample
-        if not self._low_ms <= time_ms <= self._high_ms:
-            return True  # A neighbor of the range shows that the series continues.
         if self._timestamps is not None and time_ms not in self._timestamps:
             return False
         if self._value_range is None:

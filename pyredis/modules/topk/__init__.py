@@ -7,7 +7,7 @@ other, while a frequent item soon becomes almost impossible to displace. The est
 count in an item's buckets, and is never too high unless fingerprints collide. A min-heap holds the
 k items with the largest estimates.
 
-The random numbers come from a generator whose state is saved with the value, so replicas agree.
+Each write chooses a seed for its random numbers, and is propagated with it, so replicas agree.
 
 Sources: Gong et al., "HeavyKeeper: an accurate algorithm for finding top-k elephant flows" (2018);
 redis.io, "Top-K".

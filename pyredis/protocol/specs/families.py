@@ -146,7 +146,7 @@ FAMILIES: Final = (
         stored_name="TopK-TYPE",
         prefix="TOPK.",
         reads="QUERY COUNT LIST INFO",
-        writes="RESERVE ADD INCRBY",
+        writes="RESERVE ADD INCRBY _ADD_SEEDED _INCRBY_SEEDED",
         fast="INFO",
     ),
     Family(

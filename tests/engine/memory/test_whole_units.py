@@ -140,6 +140,25 @@ def test_a_transaction_ends_at_a_failed_allocation(monkeypatch: pytest.MonkeyPat
     assert client("KEYS", "*") == [b"a"]
 
 
+@pytest.mark.parametrize(
+    "allocation",
+    [
+        "pyredis.data.keyspace.database.Database.read_string",
+        "pyredis.protocol.fast_replies._joined",
+    ],
+)
+def test_a_transaction_runs_its_writes_after_a_read_that_lacked_memory(
+    monkeypatch: pytest.MonkeyPatch, allocation: str
+) -> None:
+    client = new_client()
+    client("RPUSH", "list", *"abcdefghij")
+    read = ("BITCOUNT", "debit") if allocation.endswith("string") else ("LRANGE", "list", 0, -1)
+    with monkeypatch.context() as patch:
+        patch.setattr(allocation, Mock(side_effect=MemoryError))
+        debit, failed, credit = transaction(client, [("DECR", "debit"), read, ("INCR", "credit")])
+    assert (debit, failed[:3], credit) == (-1, b"OOM", 1)
+
+
 @pytest.mark.parametrize("policy", ["allkeys-lru", "noeviction"])
 @pytest.mark.parametrize("size", [1, 20_000])
 def test_a_queue_refuses_only_its_own_client(policy: str, size: int) -> None:

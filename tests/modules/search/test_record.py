@@ -77,6 +77,7 @@ def test_an_unknown_encoding_is_skipped(monkeypatch: pytest.MonkeyPatch) -> None
     server = server_with(file_of(record_of("SCHEMA t TEXT")))
     assert server("FT._LIST") == []
     assert "index definitions (ft_index0, encoding 99)" in "".join(server.log)
+    assert "FT.CREATE again" in "".join(server.log)
 
 
 def test_an_index_with_an_unsupported_option_is_skipped_alone() -> None:

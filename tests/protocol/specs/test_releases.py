@@ -79,3 +79,19 @@ def test_a_release_that_cannot_be_announced_is_refused(options: dict[str, object
 def test_a_server_with_a_port_takes_a_version_too() -> None:
     with Server(version="7.2") as server:
         assert server.client().info("server")["redis_version"] == "7.2.4"
+
+
+@pytest.mark.parametrize(
+    ("release", "encoding"),
+    [("8.10", b"skiplist"), ("valkey-9.1", b"skiplist"), ("valkey-9.2", b"btree")],
+)
+def test_a_large_sorted_set_has_the_encoding_of_the_release(release: str, encoding: bytes) -> None:
+    client = new_client(announced_version=release)
+    client("ZADD", "z", 1, "x" * 100)
+    assert client("OBJECT", "ENCODING", "z") == encoding
+
+
+@pytest.mark.parametrize(("text", "shown"), [("1mb", b"1048576"), ("-1", b"-1")])
+def test_the_sizes_of_valkeys_command_log_have_units(text: str, shown: bytes) -> None:
+    client = new_client(commandlog_request_larger_than=text, commandlog_reply_larger_than=text)
+    assert client("CONFIG", "GET", "commandlog-re*")[1::2] == [shown, shown]

@@ -1,0 +1,56 @@
+"""Filters, sketches and time series beside Redis 8.12 with RedisBloom and RedisTimeSeries.
+
+``python -m compat.module_types --record`` has stored its replies and files in ``written_by_8_12/``.
+"""
+
+import json
+import lzma
+from itertools import islice
+
+import pytest
+
+from compat.module_types import READS, RECORDED, TYPES, comparable
+from pyredis.modules.topk.randomness import random_numbers
+from pyredis.server.inmemory.disk import SimDisk
+from tests.support import new_client
+from tests.support.simlog import FOLDER, put
+from tests.support.simserver import SimServer
+
+REPLIES = json.loads(lzma.decompress((RECORDED / "replies.json.xz").read_bytes()))
+
+
+@pytest.mark.parametrize("name", TYPES)
+def test_random_commands_get_the_replies_of_redis(name: str) -> None:
+    client = new_client()
+    for request, expected in REPLIES[name]:
+        assert comparable(client(*request)) == expected, request
+
+
+@pytest.mark.parametrize("file", ["snapshot.rdb", "commands.aof"])
+def test_a_file_of_redis_gives_the_same_data(file: str) -> None:
+    disk = SimDisk()
+    put(disk, FOLDER + "part", (RECORDED / file).read_bytes())
+    put(disk, FOLDER + "appendonly.aof.manifest", b"file part seq 1 type b\n")
+    server = SimServer(disk)
+    assert [comparable(server(*request)) for request in READS] == REPLIES["data"]
+
+
+def test_random_numbers_in_batches_are_those_of_the_plain_generator() -> None:
+    state = seed = 2**63 - 1
+    for number in islice(random_numbers(seed), 2000):
+        state = (state + 0x9E3779B97F4A7C15) % 2**64
+        mixed = (state ^ state >> 30) * 0xBF58476D1CE4E5B9 % 2**64
+        mixed = (mixed ^ mixed >> 27) * 0x94D049BB133111EB % 2**64
+        assert number == mixed ^ mixed >> 31
+
+
+@pytest.mark.parametrize(("cell_bytes", "version"), [(1, 1), (2, 1), (4, 0), (8, 1)])
+def test_a_sketch_is_saved_in_the_oldest_form_that_has_its_cells(
+    cell_bytes: int, version: int
+) -> None:
+    client = new_client()
+    client("CMS.INITBYDIM", "k", 3, 2, "CELL_SIZE", cell_bytes)
+    payload = client("DUMP", "k")
+    assert int.from_bytes(payload[2:10]) % 1024 == version
+    client("RESTORE", "copy", 0, payload)
+    assert client("CMS.INFO", "copy")[-1] == cell_bytes
