@@ -17,6 +17,10 @@ def one_list(run: Run, size: int) -> list[list[Any]]:
     return filled("RPUSH a", run.rng.choices(range(1_000_000), k=size))
 
 
+def _words(run: Run, size: int) -> list[list[Any]]:
+    return filled("RPUSH a", names(run.rng, size))
+
+
 def _hash(run: Run, size: int) -> list[list[Any]]:
     return filled("HSET a", names(run.rng, 2 * size), 2)
 
@@ -65,6 +69,7 @@ _REPEATABLE: Final[list[tuple[str, Setup, tuple[int, ...], list[str]]]] = [
         _ELEMENTS,
         ["LPOS a none", "LREM a 0 none", "SORT a", "DUMP a"],
     ),
+    ("a list of {} words", _words, _ELEMENTS, ["DUMP a"]),
     ("a hash of {}", _hash, _ELEMENTS, ["HGETALL a", "MEMORY USAGE a SAMPLES 0"]),
     (
         "sets of {}",
@@ -112,10 +117,15 @@ for _input, _setup, _sizes, _commands in _REPEATABLE:
 # The following requests are so short that a round trip for each would hide their own cost.
 
 
-@row("LRANGE of 10 in the middle, 100 times, a list of {}", *_ELEMENTS)
-def short_ranges(run: Run, size: int) -> Cost:
+def _ranges(length: int, run: Run, size: int) -> Cost:
     starts = [run.rng.randint(size // 4, 3 * size // 4) for _ in range(100)]
-    return run.commands([["LRANGE", "a", at, at + 9] for at in starts], one_list(run, size))
+    requests = [["LRANGE", "a", at, at + length - 1] for at in starts]
+    return run.commands(requests, one_list(run, size))
+
+
+for _length in (10, 100):
+    _title = f"LRANGE of {_length} in the middle, 100 times, a list of {{}}"
+    row(_title, *_ELEMENTS)(partial(_ranges, _length))
 
 
 def _on_counters(command: str, run: Run, size: int) -> Cost:

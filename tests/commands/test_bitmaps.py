@@ -316,3 +316,19 @@ def test_new_bitop_operations_handle_different_lengths(client: EngineClient) -> 
         assert client("BITOP", operation, "r", "long") == error.encode()
     assert client("BITOP", "ONE", "r", "no", "no") == 0
     assert client("EXISTS", "r") == 0
+
+
+@pytest.mark.parametrize("has_numpy", [True, False])
+def test_a_large_bitmap_is_counted_with_or_without_numpy(
+    monkeypatch: pytest.MonkeyPatch, has_numpy: bool
+) -> None:
+    if not has_numpy:
+        monkeypatch.setattr("pyredis.commands.numerics._module_or_problem", lambda: "missing")
+    client = new_client()
+    value = random.Random(1).randbytes(1_200_003)
+    client("SET", "k", value)
+    client("SETBIT", "k", 0, value[0] >> 7)  # The string can now be changed in place.
+    bits = f"{int.from_bytes(value):0{8 * len(value)}b}"
+    for first, last in (0, len(bits) - 1), (13, 9_500_001), (64, 64 + 8 * 2**20 - 1):
+        assert client("BITCOUNT", "k", first, last, "BIT") == bits.count("1", first, last + 1)
+    assert client("APPEND", "k", "x" * 10**6) == len(value) + 10**6

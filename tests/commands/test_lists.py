@@ -489,3 +489,12 @@ def test_linsert_converts_the_encoding_before_searching_the_pivot(client: Engine
     assert client("OBJECT", "ENCODING", "l") == b"listpack"
     assert client("LINSERT", "l", "BEFORE", "none", "x") == -1
     assert client("OBJECT", "ENCODING", "l") == b"quicklist"
+
+
+def test_ranges_deep_in_a_long_list_leave_it_unchanged() -> None:
+    client = new_client()
+    items = [b"%d" % number for number in range(5000)]
+    client("RPUSH", "k", *items)
+    for start, length in (1024, 100), (1025, 100), (2000, 24), (2000, 25), (3000, 975), (3900, 200):
+        assert client("LRANGE", "k", start, start + length - 1) == items[start : start + length]
+    assert client("LRANGE", "k", 0, -1) == items

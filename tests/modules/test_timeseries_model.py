@@ -60,8 +60,9 @@ def buckets(
     times = [
         t for t, value in data.items() if name == "countall" or math.isnan(value) == counts_nan
     ]
-    if empty and data:
-        times = list(range(min(data), max(data) + 1))
+    ends = [t for t, value in data.items() if low <= t <= high or not math.isnan(value)]
+    if empty and ends:
+        times = list(range(min(ends), max(ends) + 1))
     starts = sorted({(t - align) // size * size + align for t in times if low <= t <= high})
     if name == "last":  # It ignores the part of the first bucket that precedes the range.
         data = {t: value for t, value in data.items() if not low - (low - align) % size <= t < low}

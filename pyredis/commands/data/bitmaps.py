@@ -8,6 +8,7 @@ For speed, no command loops over the bits or bytes of a string in Python:
   bound the temporary memory, however long the string is. BITOP reads them little-endian, so a
   shorter string is implicitly padded with zeros. BITPOS reads them big-endian, so the
   integer's highest bit is the chunk's first bit.
+* BITCOUNT leaves a megabyte or more to numpy, which uses the processor's instruction for that.
 * A bit field of up to 64 bits spans at most nine bytes, which are sliced, shifted and masked.
 
 SETBIT and BITFIELD convert the value to a ``bytearray`` (see ``strings.py``), so later writes cost
@@ -29,6 +30,7 @@ from typing import Final, Literal
 from pyredis.base.records import holder
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.strings import editable, extended
+from pyredis.commands.numerics import load_numpy
 from pyredis.engine.context import Context
 from pyredis.engine.limits import PICKS_MAX
 from pyredis.protocol.resp import Error, Reply
@@ -39,6 +41,7 @@ command = CommandGroup("bitmap", acl="bitmap")
 Bytes = bytes | bytearray
 
 _PIECE_BYTES: Final = 1 << 16
+_NUMPY_BYTES_MIN: Final = 1 << 20  # Counting fewer would not repay the import.
 _FIRST_PIECE_BYTES: Final = 16  # a search often ends at once
 _BLANK: Final = {1: bytes(_PIECE_BYTES), 0: b"\xff" * _PIECE_BYTES}
 """For each bit value that BITPOS can search for, a chunk that does not contain it."""
@@ -113,11 +116,25 @@ def _count(value: Bytes, first: int, last: int) -> int:
     before = value[at] >> (8 - (first & 7))
     behind = value[stop - 1] & (0x7F >> (last & 7))
     total = 0
+    if stop - at >= _NUMPY_BYTES_MIN:
+        total, at = _count_words(value, at, stop)
     while at < stop:
         piece = value[at : stop if stop - at < _PIECE_BYTES else at + _PIECE_BYTES]
         total += int.from_bytes(piece).bit_count()
         at += _PIECE_BYTES
     return total - before.bit_count() - behind.bit_count()
+
+
+def _count_words(value: Bytes, at: int, stop: int) -> tuple[int, int]:
+    """Count the set bits of whole 64-bit words; return their number, and the offset after them."""
+    try:
+        numpy = load_numpy()
+    except Error:  # A browser may lack numpy, and a process the memory for it.
+        return 0, at
+    words = numpy.frombuffer(value, numpy.uint64, count=(stop - at) // 8, offset=at)
+    pieces = (words[start : start + _PIECE_BYTES] for start in range(0, len(words), _PIECE_BYTES))
+    total = sum(int(numpy.bitwise_count(piece).sum(dtype=numpy.uint32)) for piece in pieces)
+    return total, at + words.nbytes
 
 
 def _find(value: Bytes, bit: int, first: int, last: int) -> int:

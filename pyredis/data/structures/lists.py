@@ -41,7 +41,8 @@ _NODE_BYTES: Final = (4096, 8192, 16384, 32768, 65536)
 _SAFE_BYTES: Final = 8192  # bounds a listpack whose limit is a number of entries
 _NO_LIMIT: Final = 1 << 62
 _FEW: Final = 8  # up to this many, single removals are faster than rebuilding the list
-_HOPS_MAX: Final = 64
+_HOPS_MAX: Final = 24
+_WALK_MAX: Final = 1024  # entries that a range skips one by one
 _MANY: Final = 128
 _ENTRY_BYTES_MIN: Final = 2
 # The size of an integer in a listpack, by its number of bits without the sign.
@@ -310,6 +311,13 @@ class List:
         if stop - start <= _HOPS_MAX and min(start, behind) > 16 * (stop - start):
             # Far from both ends, indexing beats iterating: a deque skips 64 entries at a time.
             return [items[index] for index in range(start, stop)]
+        if min(start, behind) > _WALK_MAX:
+            # Rotating copies whole blocks of pointers, whereas iterating touches every entry.
+            items.rotate(-start)
+            try:
+                return list(islice(items, stop - start))
+            finally:
+                items.rotate(start)
         if start <= behind:
             return list(islice(items, start, stop))
         found = list(islice(reversed(items), behind, len(items) - start))

@@ -3,7 +3,7 @@
 from typing import Any, Final
 
 from pyredis.base.starting import load
-from pyredis.modules.numerics import load_numpy
+from pyredis.commands.numerics import load_numpy
 from pyredis.protocol.resp import Error
 
 PARSER: Final = "pyredis.modules.search.query.parser"  # imports lark

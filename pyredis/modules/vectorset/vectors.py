@@ -11,7 +11,7 @@ from array import array
 from collections.abc import Callable, Iterable
 from typing import Any, ClassVar, Final, NamedTuple
 
-from pyredis.modules.numerics import load_numpy
+from pyredis.commands.numerics import load_numpy
 from pyredis.modules.sketches import to_bytes
 from pyredis.protocol.resp import Error
 

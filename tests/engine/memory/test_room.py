@@ -12,8 +12,8 @@ from unittest.mock import Mock
 import pytest
 
 from pyredis.base.copying import overwrite
+from pyredis.commands import numerics
 from pyredis.engine.limits import PICKS_MAX
-from pyredis.modules import numerics
 from pyredis.protocol.resp import encode_command
 from tests.support import EngineClient, Listener, PyredisProcess, new_client, to_argv
 from tests.support.clocks import TickingClock

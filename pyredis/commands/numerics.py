@@ -1,4 +1,4 @@
-"""The import of numpy, on first use by a vector set or a vector index."""
+"""The import of numpy, on first use by a vector set, a vector index or a large bitmap."""
 
 import sys
 from functools import cache
