@@ -70,6 +70,15 @@ def test_links_lead_to_files_headings_and_definitions() -> None:
     assert not broken, "\n".join(broken)
 
 
+@pytest.mark.slow
+@pytest.mark.ci
+def test_no_link_leads_to_the_source_of_a_lesson() -> None:
+    """The source shows the answers. Link to the lesson's heading in docs/lessons.md instead."""
+    source = re.compile(r"(lessons|pitfalls)/.*\.md$")
+    links = [(page, file) for page in pages() for _, file, _ in LINK.findall(prose(page))]
+    assert not [f"{page.name}: {file}" for page, file in links if source.search(file)]
+
+
 def test_broken_links_are_found(tmp_path: Path) -> None:
     (tmp_path / "setup.py").write_text("class A:\n    def f(self): ...")
     (tmp_path / "page.md").write_text(
