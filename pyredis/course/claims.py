@@ -82,8 +82,9 @@ def _check_measure(prediction: Prediction, result: Result) -> Iterator[str]:
     if not prediction["mistakes"]:
         yield f"the question about '{measure}' explains no mistake"
     for mistake in prediction["mistakes"]:
-        if judge(prediction, result, mistake["value"])["is_right"]:
-            yield f"the mistake {mistake['value']:g} counts as right, since '{measure}' is {value}"
+        nearest = min(max(mistake["value"], number_in(value) or 0), mistake["highest"])
+        if judge(prediction, result, nearest)["is_right"]:
+            yield f"the mistake {nearest:g} counts as right, since '{measure}' is {value}"
 
 
 def _check_task(document: Document, task: Task, seed: int) -> Iterator[str]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from pyredis.course.captions import MomentError, Position, advance, check_caption
 from pyredis.course.document import Document, Experiment, Prediction
 from pyredis.course.experiments import PAGE_SEED, Result, judge, numbered_captions, run_experiment
+from pyredis.lab.glossary import without_marks
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.story.format import Story
 
@@ -49,7 +50,7 @@ def _first_untrue_caption(document: Document, name: str, story: Story) -> str:
     """Return a caption with the first reason against it; "" if all are true."""
     position = Position()
     for _, _, caption in numbered_captions(document, name):
-        quotation = f'The lesson says: "{caption["text"]}"'
+        quotation = f'The lesson says: "{without_marks(caption["text"])}"'
         try:
             position = advance(story, position, caption["moment"])
         except MomentError:
@@ -61,7 +62,7 @@ def _first_untrue_caption(document: Document, name: str, story: Story) -> str:
 
 def _other_answer(prediction: Prediction, result: Result) -> Iterator[str]:
     """Yield a sentence if an answer that the lesson explains as wrong has become right."""
-    question = f'The lesson asks: "{prediction["question"]["text"]}"'
+    question = f'The lesson asks: "{without_marks(prediction["question"]["text"])}"'
     for at, choice in enumerate(prediction["choices"]):
         verdict = judge(prediction, result, at)
         if choice["condition"] and not choice["why"] and not verdict["is_right"]:

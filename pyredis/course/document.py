@@ -9,12 +9,13 @@ fenced block is part of the prose.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Final, Literal, NoReturn, TypedDict
 
 from pyredis.course.captions import Caption, parse_code, parse_moment, parse_subjects
 from pyredis.course.frames import Check, parse_checks
-from pyredis.lab.scenario.tokenizer import without_comment
+from pyredis.lab.glossary import definitions, marks_in
+from pyredis.lab.scenario.tokenizer import parse_time, without_comment
 
 _FENCE: Final = re.compile(
     r"^```(scenario|predict|watch|task|compare|reading|view)\b([^\n]*)\n(.*?)^```$", re.M | re.S
@@ -69,6 +70,7 @@ class Mistake(TypedDict):
     """A wrong number to which a misconception leads."""
 
     value: float
+    highest: float  # greater than ``value`` if the misconception leads to a range of numbers
     why: str  # why it seems plausible, and why it is wrong
 
 
@@ -107,6 +109,8 @@ class Task(TypedDict):
     base: str
     question: str
     allowed: list[str]  # patterns for the beginning of the student's lines
+    after_us: int  # the earliest time of a student's step
+    lines_max: int | None
     hint: str
     solution: list[str]
     reasons: list[str]  # for each goal, what the student is told if it is missed; or ""
@@ -167,6 +171,19 @@ def parse_document(text: str, name: str) -> Document:
     return _Parser(name).parse(text.replace("\r\n", "\n"))
 
 
+def with_lines(scenario: str, lines: Sequence[str]) -> list[str]:
+    """Return the lines of a task's scenario, followed by a student's.
+
+    A client can be declared only once, so a student's ``load`` line replaces the scenario's.
+    """
+    heads = {_head(line) for line in lines if _head(line).startswith("load ")}
+    return [*(line for line in scenario.splitlines() if _head(line) not in heads), *lines]
+
+
+def _head(line: str) -> str:
+    return " ".join(line.lower().split()[:2])
+
+
 def _statement(line: str) -> str:
     """Return a line of a scenario without its comment and extra spaces."""
     return " ".join(without_comment(line).split())
@@ -212,6 +229,7 @@ class _Parser:
         if head is None:
             self._fail("expected a line '# Title', and a paragraph that states the problem")
         title, summary = head.groups()
+        self._check_terms(text)
         parsers: dict[str, Callable[[str, list[str]], Block]] = {
             "scenario": self._scenario,
             "predict": self._predict,
@@ -245,6 +263,12 @@ class _Parser:
 
     def _fail(self, problem: str) -> NoReturn:
         raise CourseError(f"{self._name}, line {self._line}: {problem}")
+
+    def _check_terms(self, text: str) -> None:
+        for anchor, position in marks_in(text):
+            if anchor not in definitions():
+                self._line = text.count("\n", 0, position) + 1
+                self._fail(f"the glossary has no heading with the anchor {anchor!r}")
 
     def _prose(self, text: str, start: int, end: int) -> list[Text]:
         """Return the prose between two positions, with a new block at each heading."""
@@ -343,8 +367,13 @@ class _Parser:
             "choices": choices,
             "measure": _joined(fields["measure"]),
             "tolerance": self._number(_joined(fields["tolerance"]) or "0"),
-            "mistakes": [{"value": self._number(value), "why": why} for value, why in mistakes],
+            "mistakes": [self._mistake(numbers, why) for numbers, why in mistakes],
         }
+
+    def _mistake(self, numbers: str, why: str) -> Mistake:
+        lowest, _, highest = numbers.partition("..")
+        value = self._number(lowest)
+        return {"value": value, "highest": max(value, self._number(highest or lowest)), "why": why}
 
     def _number(self, text: str) -> float:
         if not re.fullmatch(r"\d+(\.\d+)?", text):
@@ -373,24 +402,31 @@ class _Parser:
         return caption
 
     def _task(self, header: str, lines: list[str]) -> Task:
-        keys = ("allow", "goal", "check", "hint", "solution", "right", "wrong")
+        keys = ("allow", "after", "lines", "goal", "check", "hint", "solution", "right", "wrong")
         fields = self._fields(lines, keys)
         for key in ("allow", "goal", "solution"):
             if not fields[key]:
                 self._fail(f"a task needs a line '{key}: ...'")
         if not all(map(_is_expectation, fields["goal"])):
             self._fail("a goal must begin with " + " or ".join(_EXPECTATIONS))
-        added = [f"+ {line}" for line in fields["solution"]]
         if " from " not in header:
             self._fail("expected 'task NAME from NAME'")
         goals = [_REASON.split(line) for line in fields["goal"]]
-        name, base = self._define(header, added + [goal for goal, *_ in goals])
+        name, base = self._define(header, [goal for goal, *_ in goals])
+        solved = with_lines(self._known(base)["text"], fields["solution"])
+        self._experiments[name]["text"] = "\n".join(solved) + "\n"
+        try:
+            after_us = parse_time(_joined(fields["after"]) or "0s")
+        except ValueError as error:
+            self._fail(str(error))
         return {
             "type": "task",
             "experiment": name,
             "base": base,
             "question": _joined(fields[""]),
             "allowed": fields["allow"],
+            "after_us": after_us,
+            "lines_max": int(self._number(_joined(fields["lines"]))) if fields["lines"] else None,
             "hint": _joined(fields["hint"]),
             "solution": fields["solution"],
             "reasons": [" | ".join(reason) for _, *reason in goals],

@@ -18,6 +18,7 @@ from pyredis.course.document import CourseError, Document, Prediction, Watch
 from pyredis.course.events import find_event, parse_selector
 from pyredis.course.excerpts import Excerpt, Tracer
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.glossary import without_marks
 from pyredis.lab.quantities import read_answer
 from pyredis.lab.run.safeguards import patched
 from pyredis.lab.run.validation import check_config
@@ -169,7 +170,7 @@ def _place_captions(
     story = result["story"]
     position = Position()
     for block_index, index, caption in numbered_captions(document, name):
-        beginning = shorten(caption["text"], 40, placeholder="...")
+        beginning = shorten(without_marks(caption["text"]), 40, placeholder="...")
         try:
             position = advance(story, position, caption["moment"])
         except MomentError as error:
@@ -221,14 +222,16 @@ def _judge_number(prediction: Prediction, result: Result, answer: float | None) 
     number = number_in(value)
     if answer is None or number is None:
         return {"is_right": False, "answer": value, "mistake": None}
-    error = round(abs(answer - number), 6)
-    if error <= prediction["tolerance"]:
+
+    def is_near(lowest: float, highest: float) -> bool:
+        return round(max(lowest - answer, answer - highest), 6) <= prediction["tolerance"]
+
+    if is_near(number, number):
         return {"is_right": True, "answer": value, "mistake": None}
-    # A misconception explains an answer that is nearer to its number than to the truth.
-    distances = [abs(answer - mistake["value"]) for mistake in prediction["mistakes"]]
-    nearest = min(distances, default=error)
-    mistake = distances.index(nearest) if nearest < error else None
-    return {"is_right": False, "answer": value, "mistake": mistake}
+    # Any other wrong number has a cause that we do not know, so it gets no explanation.
+    mistakes = enumerate(prediction["mistakes"])
+    made = (at for at, mistake in mistakes if is_near(mistake["value"], mistake["highest"]))
+    return {"is_right": False, "answer": value, "mistake": next(made, None)}
 
 
 def number_in(value: str) -> float | None:
@@ -241,11 +244,27 @@ def read_prediction(prediction: Prediction, text: str) -> float:
     """Read the number that a student has typed. Raises ValueError with what to write."""
     measure = prediction["measure"]
     is_time = measure.startswith("time of ") or measure.partition(" ")[0] in DURATIONS
-    number = read_answer(text, "s" if is_time else "", prediction["question"]["text"])
+    number = read_answer(
+        text, "s" if is_time else "", without_marks(prediction["question"]["text"])
+    )
     if number is None:
         example = "a time, such as 1.5 or 1500 ms" if is_time else "a number, such as 12"
         raise ValueError(f"write {example}.")
     return float(number)
+
+
+def check_time(answer_s: float, result: Result, block_index: int) -> None:
+    """Raise ValueError unless a predicted time lies between its question and the end of the run.
+
+    Such a number is no wrong prediction. Most likely it is a duration, or has another unit.
+    """
+    times_us = (scene["time"] for scene in result["scenes"] if scene["block"] == block_index)
+    now_us, end_us = next(times_us, 0), result["story"]["end"]
+    if not now_us <= round(answer_s * US_PER_S) <= end_us:
+        raise ValueError(
+            f"write the time that the clock will show, not a duration. It shows {_seconds(now_us)} "
+            f"now, and the run ends at {_seconds(end_us)}."
+        )
 
 
 def prepare(document: Document, name: str, source: str) -> tuple[Scenario, Runner]:

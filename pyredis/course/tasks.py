@@ -4,15 +4,17 @@ import re
 from collections.abc import Sequence
 from typing import Final, TypedDict
 
-from pyredis.course.document import CourseError, Document, Task
+from pyredis.course.document import CourseError, Document, Task, with_lines
 from pyredis.course.experiments import PAGE_SEED, prepare, scenario_text
 from pyredis.course.feedback import describe_failure
 from pyredis.course.frames import frame_at, why_untrue
-from pyredis.course.settling import SettlingRun, including
+from pyredis.course.settling import SETTLING_MAX_US, SettlingRun, including
 from pyredis.lab.quantities import TIME_UNITS, fold
+from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.tokenizer import parse_time, show_time, without_comment
 from pyredis.lab.story.format import Story
 from pyredis.lab.story.recorder import record_run
+from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_S
 
 _LATE_MAX_US: Final = 60 * US_PER_S  # how long after the scenario's end a student's step may come
@@ -27,6 +29,7 @@ class Attempt(TypedDict):
     is_solved: bool
     problem: str  # the goal that was missed, or why the lines were not run; "" if solved
     story: Story | None  # None if the lines were not run
+    is_prolonged: bool  # whether the run has gone on after the scenario's ``end``
 
 
 def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PAGE_SEED) -> Attempt:
@@ -35,30 +38,50 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PA
     if not all(is_allowed(task, line) for line in lines):
         allowed = " or ".join(f"'{each.replace('*', '...')}'" for each in task["allowed"])
         return _not_run(f"in this task a line must begin with {allowed}")
-    base = scenario_text(document, task["base"], with_expectations=False)
+    if task["lines_max"] is not None and len(lines) > task["lines_max"]:
+        return _not_run(f"in this task you can add only {counted(task['lines_max'], 'line')}")
+    source = with_lines(scenario_text(document, task["base"], with_expectations=False), lines)
     goals = document["experiments"][task["experiment"]]["expectations"]
     try:
-        scenario, runner = prepare(document, task["experiment"], "\n".join([base, *lines, *goals]))
+        scenario, runner = prepare(document, task["experiment"], "\n".join([*source, *goals]))
     except CourseError as error:
         # Without any line, a goal can name a client that the student is to add.
         return _not_run(error.problem if lines else "add a line to the scenario")
-    steps = [step for step in scenario.steps if step.line > base.count("\n")]
+    steps = [step for step in scenario.steps if step.line > len(source) - len(lines)]
+    if any(step.time_us < task["after_us"] for step in steps):
+        return _not_run(f"in this task a step must come at {show_time(task['after_us'])} or later")
     latest_us = scenario.end_us + _LATE_MAX_US
     if any(step.time_us > latest_us for step in steps):
         return _not_run(f"in this task the last step must come by {show_time(latest_us)}")
 
     with runner.patches(scenario):
-        run = SettlingRun(including(scenario, steps), seed, kind=runner.kind, keeps_going=True)
-        outcome, story = record_run(run)
+        extended = including(scenario, steps)
+        run = SettlingRun(extended, seed, kind=runner.kind, keeps_going=True)
+        problem, story = _judge(task, run)
+        if problem and story["end"] >= extended.end_us + SETTLING_MAX_US:
+            # The group never settles, for example under a constant lag, so the wait shows nothing.
+            brief = _judge(task, Simulation(extended, seed, kind=runner.kind, keeps_going=True))
+            if brief[0]:
+                problem, story = brief
     story["without"] = list(runner.disabled)
+    return {
+        "is_solved": not problem,
+        "problem": problem,
+        "story": story,
+        "is_prolonged": story["end"] > scenario.end_us,
+    }
+
+
+def _judge(task: Task, run: Simulation) -> tuple[str, Story]:
+    """Perform a run. Return why it has missed the task's goals, or "", and its story."""
+    outcome, story = record_run(run)
     frame = frame_at(story, story["end"])
     unmet = [
         goal["reason"]
         for goal in task["checks"]
         if any(why_untrue(check, frame) for check in goal["checks"])
     ]
-    problem = describe_failure(outcome, run.clients.values(), task["reasons"], unmet)
-    return {"is_solved": not problem, "problem": problem, "story": story}
+    return describe_failure(outcome, run.clients.values(), task["reasons"], unmet), story
 
 
 def is_allowed(task: Task, line: str) -> bool:
@@ -82,4 +105,4 @@ def _plain(line: str) -> str:
 
 
 def _not_run(problem: str) -> Attempt:
-    return {"is_solved": False, "problem": problem, "story": None}
+    return {"is_solved": False, "problem": problem, "story": None, "is_prolonged": False}

@@ -6,6 +6,7 @@ sentence.
 """
 
 import re
+from collections.abc import Iterator
 from functools import cache
 from importlib.resources import files
 from typing import Final, TypedDict
@@ -36,6 +37,11 @@ def definitions() -> dict[str, Definition]:
 def marked_terms(text: str) -> dict[str, str]:
     """Return the anchor of each term that is marked in a text, by the marked words."""
     return dict(_MARK.findall(text))
+
+
+def marks_in(text: str) -> Iterator[tuple[str, int]]:
+    """Yield the anchor and the position of each mark in a text."""
+    return ((mark[2], mark.start()) for mark in _MARK.finditer(text))
 
 
 def without_marks(text: str) -> str:

@@ -32,6 +32,9 @@ TIME_UNITS: Final = {word: us for us, words in _TIME_WORDS.items() for word in w
 SIZE_UNITS: Final = {word: size for size, words in _SIZE_WORDS.items() for word in words.split()}
 """The size of each unit, in bytes."""
 
+_COUNT_WORDS: Final = {"never": 0, "none": 0, "no": 0, "once": 1, "twice": 2}
+_NUMERALS: Final = "zero one two three four five six seven eight nine ten eleven twelve".split()
+
 _QUANTITY: Final = re.compile(r"(\d{0,20}[.,]\d{1,20}|\d{1,20}) ?([^\W\d]*|%)")
 _THOUSANDS_OR_DECIMALS: Final = re.compile(r"[1-9]\d{0,2},\d{3}")
 
@@ -75,15 +78,21 @@ def read_answer(text: str, unit: str, question: str) -> Decimal | None:
     """Read the answer to a question that asks for a number in ``unit``, which may be "".
 
     A time can be given in any unit, and a count can repeat a noun of the question, as in "80
-    writes". Return None for any other text. Raises AmbiguousError.
+    writes". A small number can be a word, as in "two seconds" or "never". Return None for any other
+    text. Raises AmbiguousError.
     """
-    given = read_quantity(text.strip().rstrip("."))
+    first, *rest = fold(text).strip().rstrip(".").split() or [""]
+    if first in _NUMERALS:
+        first = str(_NUMERALS.index(first))
+    elif first in _COUNT_WORDS and not unit:  # To a question for a time, "never" is not 0.
+        first = str(_COUNT_WORDS[first])
+    given = read_quantity(" ".join([first, *rest]))
     if given is None:
         return None
     if given.unit in TIME_UNITS:
         # A question for a count may mention seconds, but its answer is no time.
         return in_unit(given, unit) if unit in TIME_UNITS else None
-    nouns = [] if unit in TIME_UNITS else re.findall(r"\w+", fold(question))
+    nouns = [] if unit in TIME_UNITS else ["times", *re.findall(r"\w+", fold(question))]
     is_known = given.unit in ("", fold(unit), *nouns) or f"{given.unit}s" in nouns
     return given.number if is_known else None
 

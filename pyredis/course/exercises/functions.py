@@ -46,7 +46,7 @@ def mark_function(exercise: Write, text: str, sheet: Sheet) -> Iterator[None]:
             try:
                 outcome = _run_case(exercise, case, seed, own, is_wrong=bool(mistake))
             except SubmissionError as error:
-                feedback = Feedback(str(error), case.hint)
+                feedback = Feedback(str(error))  # The hint of the case is about a wrong result.
             else:
                 feedback = failure_of(outcome, exercise.text_of(case), case.hint)
                 if first_failure is None and not outcome.succeeded:

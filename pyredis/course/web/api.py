@@ -6,7 +6,7 @@
     experiment    kind, number, name, answers       story, scenes, values, verdicts, experiment,
                                                     differences
     read          kind, number, block, text         answer: a number; or problem: what to write
-    attempt       kind, number, block, text         is_solved, problem, story
+    attempt       kind, number, block, text         is_solved, problem, story, is_prolonged
     draw          name, student                     scenario, template: of a prediction
     grade         name, text                        grade, complete, warnings
 
@@ -125,13 +125,18 @@ def _block(document: Document, request: Json) -> Block | None:
 
 
 def _read(request: Json) -> Json:
-    prediction = _block(_document(request), request)
+    document = _document(request)
+    prediction = _block(document, request)
     if prediction is None or prediction["type"] != "predict":
         raise RequestError("The request has no valid block.")
     try:
-        return {"answer": experiments.read_prediction(prediction, _text(request))}
+        answer = experiments.read_prediction(prediction, _text(request))
+        if prediction["measure"].startswith("time of "):
+            result = _run(json.dumps(document), prediction["experiment"])
+            experiments.check_time(answer, result, request["block"])
     except ValueError as error:
         return {"problem": str(error)}
+    return {"answer": answer}
 
 
 def _attempt(request: Json) -> Json:

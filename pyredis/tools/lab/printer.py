@@ -15,10 +15,18 @@ from rich.theme import Theme
 
 from pyredis.base.printing import echo, escaped
 from pyredis.course.differences import contradictions
-from pyredis.course.experiments import PAGE_SEED, Result, Scene, judge, run_experiment
+from pyredis.course.experiments import (
+    PAGE_SEED,
+    Result,
+    Scene,
+    judge,
+    numbered_captions,
+    run_experiment,
+)
 from pyredis.course.frames import role_of
 from pyredis.course.library import find_code
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.glossary import without_marks
 from pyredis.lab.story.queries import is_raft_member, states_at
 from pyredis.lab.story.summary import format_line, summary_text
 
@@ -41,7 +49,8 @@ _LISTING_INDENT: Final = 4
 _OPERATIONS_MAX: Final = 20
 _THEME: Final = Theme({"markdown.code": "cyan", "markdown.item.number": "none"})
 _CHANGE_STYLES: Final = {"+": "green", "-": "red"}
-_RESULT_KINDS: Final = ("outage", "loss-total", "cache", "guarantee", "broken-guarantee", "culprit")
+_HARM_KINDS: Final = ("outage", "loss-total", "cache")
+_VERDICT_KINDS: Final = ("guarantee", "broken-guarantee", "culprit")
 
 
 class Printer:
@@ -106,6 +115,7 @@ class Printer:
 
     def _markdown(self, text: str) -> Markdown:
         """Return prose for printing. Without colors, code keeps its backticks."""
+        text = without_marks(text)
         if self._console.color_system is None or self._console.no_color:
             text = re.sub(r"(?<!`)`[^`]+`(?!`)", r"`` \g<0> ``", text)
         return Markdown(text, hyperlinks=False)
@@ -173,7 +183,7 @@ class Printer:
         choices = zip(ascii_lowercase, block["choices"], strict=False)
         self._print(
             self._markdown(f"**Predict{when}.** {block['question']['text']}"),
-            *(f"  {letter}) {choice['text']}" for letter, choice in choices),
+            *(f"  {letter}) {without_marks(choice['text'])}" for letter, choice in choices),
         )
         self._open.append(block)
 
@@ -193,8 +203,16 @@ class Printer:
         later_blocks = self._document["blocks"][index + 1 :]
         if not any(each.get("experiment") == name for each in later_blocks):
             picture = Text(f"As a picture: {self._command(name, '--html run.html')}", "dim")
-            self._print(*_result_lines(self.result(name)["story"]), picture, indent=2)
+            self._print(*self._result_lines(name), picture, indent=2)
         self._reveal()
+
+    def _result_lines(self, name: str) -> list[str]:
+        """Return the headlines of a run's summary, and the verdicts unless the page hides them."""
+        captions = (caption for _, _, caption in numbered_captions(self._document, name))
+        parts = {subject["part"] for caption in captions for subject in caption["subjects"]}
+        kinds = _HARM_KINDS if "calls" in parts else (*_HARM_KINDS, *_VERDICT_KINDS)
+        summary = self.result(name)["story"]["summary"]
+        return [format_line(line) for line in summary if line["kind"] in kinds]
 
     def _scene(self, name: str, scene: Scene, caption: str) -> None:
         """Print a caption, and in place of the picture its event and the roles that are new."""
@@ -234,8 +252,8 @@ class Printer:
         for block in self._open:
             answer = judge(block, self.result(block["experiment"]), None)["answer"]
             self._print(
-                Text(block["question"]["text"].replace("*", ""), "dim"),
-                Text.assemble(("Answer", "bold"), f": {answer}"),
+                Text(without_marks(block["question"]["text"]).replace("*", ""), "dim"),
+                Text.assemble(("Answer", "bold"), f": {without_marks(answer)}"),
                 *map(self._markdown, _wrong_answers(block)),
                 indent=2,
             )
@@ -300,7 +318,8 @@ def _wrong_answers(prediction: Prediction) -> Iterator[str]:
         if choice["why"]:
             yield f"Why not {letter})? {choice['why']}"
     for mistake in prediction["mistakes"]:
-        yield f"Why not {mistake['value']:g}? {mistake['why']}"
+        ends = dict.fromkeys(f"{number:g}" for number in (mistake["value"], mistake["highest"]))
+        yield f"Why not {' to '.join(ends)}? {mistake['why']}"
 
 
 def _roles(story: Story, time_us: int) -> list[str]:
@@ -317,11 +336,6 @@ def _describe_role(state: State) -> str:
     if is_raft_member(state) and state["status"] == "up":
         return f"{role} in term {state['epoch']}"
     return role
-
-
-def _result_lines(story: Story) -> list[str]:
-    """Return the headlines of a story's summary, and the verdicts on its history."""
-    return [format_line(line) for line in story["summary"] if line["kind"] in _RESULT_KINDS]
 
 
 def _timeline(story: Story) -> Table:

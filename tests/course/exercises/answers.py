@@ -55,7 +55,7 @@ ANSWERS = {
         "at 3s partition {s1,s2,n2} from {s3,s4,s5,n3}\nat 3s kill n1\n",
         {
             "no-crash": ("at 3s kill n1\n", "", "no election"),
-            "no-partition": ("at 3s partition {s1,s2,n2} from {s3,s4,s5,n3}\n", "", "each other"),
+            "no-partition": ("at 3s partition {s1,s2,n2} from {s3,s4,s5,n3}\n", "", "lost sight"),
             "below-the-quorum": ("{s1,s2,n2} from {", "{s1,n2} from {s2,", "each set need"),
         },
     ),
@@ -72,7 +72,7 @@ ANSWERS = {
         {
             "no-file": ("yes", "no", "read when it starts"),
             "always": ("everysec", "always", "wait for the disk"),
-            "never": ("everysec", "no", "had not put it on the disk"),
+            "never": ("everysec", "no", "put it on the disk"),
         },
     ),
     "configure-failover": Answers(
@@ -89,7 +89,8 @@ ANSWERS = {
         "min-replicas-to-write 1\nmin-replicas-max-lag 3\n",
         {
             "long-lag": ("lag 3", "lag 10", "how soon"),
-            "all-replicas": ("write 1", "write 2", "still has a replica"),
+            "all-replicas": ("write 1", "write 2", "still have"),
+            "more-than-all": ("write 1", "write 3", "How many replicas"),
             "short-lag": ("lag 3", "lag 1", "once a second"),
         },
     ),

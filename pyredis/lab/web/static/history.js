@@ -239,7 +239,7 @@ const byName = (a, b) => a.localeCompare(b, "en", { numeric: true });
 
 /** Return the bars to draw with their texts and places, the names of the rows, and all events. */
 function arrange(bars, neighbors, faults) {
-  const [kept, folds] = fold(bars, neighbors);
+  const [kept, folds] = fold(bars, neighbors, faults);
   const hasKeys = new Set(bars.map((bar) => bar.key)).size > 1;
   const clients = [...new Set(kept.map((bar) => bar.client))].sort(byName);
   const hasRows = clients.length <= CLIENT_ROWS_MAX;
@@ -255,8 +255,11 @@ function arrange(bars, neighbors, faults) {
   return { shown, points, names: assignRows(shown, hasRows ? clients : []) };
 }
 
-/** Return the bars to draw, and the runs of bars that are far from all marked ones. */
-function fold(bars, neighbors) {
+/**
+ * Return the bars to draw, and the runs of bars that are far from all marked ones. A run ends at a
+ * fault, which could otherwise be drawn only after all of its operations.
+ */
+function fold(bars, neighbors, faults) {
   if (neighbors === Infinity || !bars.some((bar) => bar.marked)) return [bars, []];
   const shown = [];
   const folds = [];
@@ -267,6 +270,7 @@ function fold(bars, neighbors) {
     run = [];
   };
   bars.forEach((bar, at) => {
+    if (faults.some(({ time }) => run.at(-1)?.call_time < time && time <= bar.call_time)) endRun();
     if (bars.slice(Math.max(0, at - neighbors), at + neighbors + 1).some((each) => each.marked)) {
       endRun();
       shown.push(bar);

@@ -42,7 +42,7 @@ export function markSubjects(drawing, subjects) {
   const cards = [...drawing.querySelectorAll("[data-card]")];
   const lit = cards.filter((card) => marked.has(card) || names.includes(card.dataset.card));
   // A caption about a wall, the slots or the timeline alone concerns all nodes.
-  if (!lit.length && !subjects.some(({ part }) => part === "history")) return;
+  if (!lit.length && !subjects.some(({ part }) => ["history", "calls"].includes(part))) return;
   const isLit = (name) => lit.some((card) => card.dataset.card === name);
   for (const card of cards) card.classList.toggle("receded", !lit.includes(card));
   for (const link of drawing.querySelectorAll("[data-ends]:not(.marked)")) {

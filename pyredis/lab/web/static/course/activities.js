@@ -1,7 +1,7 @@
 // What stands beside the picture of a lesson: choices, verdicts, a task, numbers and references.
 
 import { control } from "../app/controls.js";
-import { fill, html } from "../dom.js";
+import { clock, fill, html } from "../dom.js";
 import { link, listing, prose, reveal, showCode, verdict } from "./parts.js";
 
 /**
@@ -92,11 +92,13 @@ export function taskForm({ hint, solution }, scenario, draft, { jobs, signal, on
     fill(outcome);
     const text = input.value;
     draft.endVersion();
-    const { is_solved: isSolved, problem, story } = await onTry(request, text);
+    const { is_solved: isSolved, problem, story, is_prolonged: isProlonged } = await onTry(request, text);
+    const overtime =
+      isProlonged && html("p.note", {}, `To show the result, the run went on until ${clock(story.end, 1)}.`);
     if (input.value !== text) tell(changed());
-    else if (isSolved) tell(verdict("right", "Solved."), harms(story), oneSolution);
+    else if (isSolved) tell(verdict("right", "Solved."), harms(story), overtime, oneSolution);
     else if (!story) tell(verdict("neutral", "Not run:", problem));
-    else tell(verdict("wrong", "Not yet:", problem), harms(story));
+    else tell(verdict("wrong", "Not yet:", problem), harms(story), overtime);
   };
   const run = () => jobs.run(status, attempt);
   const input = html("textarea.answer-lines", {

@@ -19,7 +19,7 @@ import { ending, Experiments } from "./experiments.js";
 import { Figure } from "./figure.js";
 import { link, prose, showDialog, verdict } from "./parts.js";
 import { load, save, update } from "./progress.js";
-import { stepsOf } from "./steps.js";
+import { captionsOf, stepsOf } from "./steps.js";
 
 const SCROLLING = { ArrowUp: -48, ArrowDown: 48 }; // in pixels
 
@@ -127,19 +127,23 @@ export class DocumentPage {
     else if (this.slide.ariaBusy !== "true") this.#go(this.index + 1);
   }
 
-  /** Going on makes an answer final. So a number must have been read before that. */
+  /** Going on makes an answer final. So each number typed before that step must have been read. */
   #go(index) {
     if (!this.steps[index]) return;
-    const { answer, typed } = this.state[this.#step.block] ?? {};
-    const isUnread = this.#step.type === "question" && typed && answer === undefined;
-    if (isUnread && index > this.index && !this.#isRevealed()) this.#read(typed, index);
+    const isUnread = ({ type, block }, at) => {
+      const { answer, typed } = (type === "question" && this.state[block]) || {};
+      return at < index && typed && answer === undefined && !this.#isRevealed(at);
+    };
+    const unread = index > this.index ? this.steps.findIndex(isUnread) : -1;
+    if (unread >= 0) this.#read(unread, index);
     else this.#turnTo(index);
   }
 
-  /** Submit the number that has been typed, and go to this step; or else say what is wrong. */
-  async #read(typed, index) {
+  /** Submit the number typed at the step `asked`, and go on; or show there what is wrong with it. */
+  async #read(asked, index) {
     const step = this.#step;
-    const { block } = step;
+    const { block } = this.steps[asked];
+    const { typed } = this.state[block];
     const { kind, number } = this.item;
     const request = { type: "read", kind, number, block, text: typed };
     this.slide.ariaBusy = true;
@@ -149,16 +153,20 @@ export class DocumentPage {
     this.slide.ariaBusy = false;
     this.#updateControls();
     if (this.state[block]?.typed !== typed) return;
-    if (problem) return showUnread(this.notes, problem);
-    if (!this.#isRevealed()) this.#record(block, { answer });
-    this.#turnTo(index);
+    if (problem) {
+      if (asked !== this.index) await this.#turnTo(asked);
+      if (asked === this.index) showUnread(this.notes, problem);
+      return;
+    }
+    if (!this.#isRevealed(asked)) this.#record(block, { answer });
+    this.#go(index);
   }
 
   #turnTo(index) {
     this.index = index;
     update(this.item, { step: index, seen: this.#seen });
     this.page.jobs.cancel();
-    this.#show();
+    return this.#show();
   }
 
   /** Change and save the state of the block with this index. */
@@ -180,10 +188,10 @@ export class DocumentPage {
     if (this.#firstOpenStep() < 0) update(this.item, { isDone: true });
   }
 
-  /** Return whether the present question's run has been seen past it, which gives the answer away. */
-  #isRevealed() {
-    const [run] = this.#step.runs;
-    return this.#seen.some((index) => index > this.index && this.steps[index]?.runs.includes(run));
+  /** Return whether a question's run has been seen past it, which gives the answer away. */
+  #isRevealed(asked = this.index) {
+    const [run] = this.steps[asked].runs;
+    return this.#seen.some((index) => index > asked && this.steps[index]?.runs.includes(run));
   }
 
   #isAnswered(block) {
@@ -360,13 +368,20 @@ export class DocumentPage {
         const figure = new Figure(story, []);
         this.#place([{ story, figure }]);
         fill(figure.label, story.title);
-        figure.show({ ...ending(story), text: task.question });
+        figure.show({ ...ending(story, this.#panelFor(story)), text: task.question });
       }
       return tried;
     };
     const draft = new Draft(`${kind}/${name}/${task.experiment}`, this.state[block]?.text ?? "");
     const given = { jobs: this.page.jobs, signal: this.listening.signal, onTry };
     return taskForm(task, experiments[task.base], draft, given);
+  }
+
+  /** Return the panel for an attempt: its history, if the lesson has shown how to read one. */
+  #panelFor({ history }) {
+    const captions = this.item.blocks.slice(0, this.#step.block).flatMap(captionsOf);
+    const parts = captions.flatMap(({ subjects }) => subjects.map(({ part }) => part));
+    return (history && parts.findLast((part) => ["history", "calls"].includes(part))) || "timeline";
   }
 
   /** Return the offer to take back "Start again", if that has been chosen. */

@@ -63,8 +63,8 @@ export class Experiments {
   }
 }
 
-/** Return a scene for a run that has no caption to show: its end, above its timeline. */
-export function ending(story) {
-  const subjects = [{ node: "", part: "timeline", item: "" }];
+/** Return a scene for a run that has no caption to show: its end, above a panel. */
+export function ending(story, panel = "timeline") {
+  const subjects = [{ node: "", part: panel, item: "" }];
   return { time: story.end, text: ["The end of the run."], subjects, omitted: INTRODUCED };
 }

@@ -83,6 +83,7 @@ export class Figure {
     fill(this.clock, clock(time));
     fill(this.panels);
     if (wants("history") && run.story.history) this.#addHistory(scene);
+    if (wants("calls") && run.story.history) this.#addHistory({ time, hidesVerdict: true }, "calls");
     if (wants("timeline")) this.#addTimeline(time);
     if (wants("inspector")) this.#addInspector(scene, event);
     if (wants("messages")) this.#addMessages(time, event);
@@ -136,7 +137,7 @@ export class Figure {
     this.panels.append(element);
   }
 
-  #addHistory({ time, hidesVerdict = false }) {
+  #addHistory({ time, hidesVerdict = false }, name = "history") {
     const { history, events } = this.run.story;
     const known = hidesVerdict ? { ...history, verdicts: [] } : history;
     // An order would give the verdict away, and that of a single client needs no numbers.
@@ -146,7 +147,7 @@ export class Figure {
       events: events.filter((event) => event.time <= time),
     };
     const operations = new Operations({ story }, ignore, ignore);
-    this.#addPanel("history", operations);
+    this.#addPanel(name, operations);
     operations.growth = clamp(this.element.clientWidth / zoom() / HISTORY.width, 1, HISTORY.growth);
     operations.resize();
     operations.showLatest();
