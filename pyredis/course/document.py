@@ -9,7 +9,7 @@ fenced block is part of the prose.
 """
 
 import re
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable
 from typing import Final, Literal, NoReturn, TypedDict
 
 from pyredis.course.captions import Caption, parse_code, parse_moment, parse_subjects
@@ -171,13 +171,19 @@ def parse_document(text: str, name: str) -> Document:
     return _Parser(name).parse(text.replace("\r\n", "\n"))
 
 
-def with_lines(scenario: str, lines: Sequence[str]) -> list[str]:
+def with_lines(scenario: str, lines: Iterable[str]) -> list[str]:
     """Return the lines of a task's scenario, followed by a student's.
 
     A client can be declared only once, so a student's ``load`` line replaces the scenario's.
     """
-    heads = {_head(line) for line in lines if _head(line).startswith("load ")}
-    return [*(line for line in scenario.splitlines() if _head(line) not in heads), *lines]
+    result = scenario.splitlines()
+    clients = {_head(line): at for at, line in enumerate(result) if line.startswith("load ")}
+    for line in lines:
+        if _head(line) in clients:
+            result[clients.pop(_head(line))] = line
+        else:
+            result.append(line)
+    return result
 
 
 def _head(line: str) -> str:

@@ -40,14 +40,15 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PA
         return _not_run(f"in this task a line must begin with {allowed}")
     if task["lines_max"] is not None and len(lines) > task["lines_max"]:
         return _not_run(f"in this task you can add only {counted(task['lines_max'], 'line')}")
-    source = with_lines(scenario_text(document, task["base"], with_expectations=False), lines)
+    base = scenario_text(document, task["base"], with_expectations=False)
+    source = with_lines(base, lines)
     goals = document["experiments"][task["experiment"]]["expectations"]
     try:
         scenario, runner = prepare(document, task["experiment"], "\n".join([*source, *goals]))
     except CourseError as error:
         # Without any line, a goal can name a client that the student is to add.
         return _not_run(error.problem if lines else "add a line to the scenario")
-    steps = [step for step in scenario.steps if step.line > len(source) - len(lines)]
+    steps = [step for step in scenario.steps if step.line > base.count("\n")]
     if any(step.time_us < task["after_us"] for step in steps):
         return _not_run(f"in this task a step must come at {show_time(task['after_us'])} or later")
     latest_us = scenario.end_us + _LATE_MAX_US

@@ -164,6 +164,7 @@ def test_the_check_finds_untrue_claims(old: str, new: str, problem: str) -> None
         ),
         ("| reply write ==", "| reply writ ==", "expected the label of a reply"),
         ("scenario refused", "scenario refused without luck", "no safeguard 'luck'"),
+        ("keeps a copy", "keeps a [copy](term:copy)", "no heading with the anchor 'copy'"),
         ("::ReplicationHistory", "::Mystery", "does not define 'Mystery'"),
         ("history.py", "mystery.py", "no such file"),
     ],
@@ -194,18 +195,21 @@ def test_a_wrong_choice_gets_its_explanation() -> None:
     assert mistakes == {0: 0, 1: None, 7: None, None: None}
 
 
-def test_a_wrong_number_gets_the_nearest_mistake_unless_the_truth_is_nearer() -> None:
-    document = with_answers("measure: time of reply write\nmistake: 0 | Soon.\nmistake: 20 | Late.")
+def test_a_mistake_explains_only_its_own_numbers() -> None:
+    document = with_answers(
+        "measure: time of reply write\ntolerance: 0.5\nmistake: 0 | Soon.\nmistake: 20..30 | Late."
+    )
     (prediction,) = blocks(document, "predict")
     result = run_experiment(document, "refused")
-    mistakes = {answer: judge(prediction, result, answer)["mistake"] for answer in (1, 7, 8, 99)}
-    assert mistakes == {1: 0, 7: None, 8: None, 99: 1}
+    mistakes = {0.5: 0, 1: None, 7: None, 8: None, 19: None, 25: 1, 30.5: 1, 99: None}
+    assert {answer: judge(prediction, result, answer)["mistake"] for answer in mistakes} == mistakes
 
 
 @pytest.mark.parametrize(
     ("lines", "problem"),
     [
         ("tolerance: 0.1\nmistake: 7.9 | At once.", "the mistake 7.9 counts as right"),
+        ("tolerance: 0.1\nmistake: 1..9 | Any.", "the mistake 8 counts as right"),
         ("tolerance: 0.1", "explains no mistake"),
     ],
 )
@@ -241,7 +245,7 @@ def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem
         (
             "linearizability",
             "load w1 to n1 rate 1 from 3500ms register write wait 1 100ms",
-            "completed operations of w1 is 0, but should be more than 0. WAIT timed out",
+            "no write of w1 has succeeded. WAIT timed out",
         ),
         (
             "wait",
@@ -254,6 +258,14 @@ def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem
         ("commit-rule", "at 3,9s release n1->n3", ""),
         ("gossip", "at 8s a2: CLUSTER FAILOVER FORCE", "slot"),
         ("gossip", "at 8s b2: cluster failover takeover", ""),
+        ("gossip", "at 3s a2: CLUSTER FAILOVER", "a step must come at 4s or later"),
+        ("locks", "at 1.2s n2/w1: ZADD document 1 by-w1", "a step must come at 5s or later"),
+        (
+            "locks",
+            "at 5s n2/w1: ZADD document 3 by-w1; at 6.5s n2/w1: ZADD document 1 by-w1",
+            "only 1 line",
+        ),
+        ("timeouts", "load w1 to n1 rate 2 from 2s until 6200ms timeout 400ms counter add", ""),
     ],
 )
 def test_a_task_is_judged_by_its_goal(lesson: str, lines: str, problem: str) -> None:

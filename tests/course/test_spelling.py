@@ -23,6 +23,20 @@ load w1 to n1
 SPELLINGS_OF_2500_MS = ["2,5s", "2.5 s", "2,5 S", "2500 MS", "2.5\u00a0seconds", "2,50 Sec"]
 
 
+@pytest.mark.parametrize(
+    ("typed", "unit", "number"),
+    [
+        *((typed, "", 0) for typed in ("never", "0 times", "None.", "no writes", "Zero")),
+        ("twice", "", 2),
+        ("two seconds", "s", 2),
+        ("never", "s", None),
+        ("no idea", "", None),
+    ],
+)
+def test_a_small_number_can_be_a_word(typed: str, unit: str, number: int | None) -> None:
+    assert read_answer(typed, unit, "How often are writes lost?") == number
+
+
 def read(line: str) -> str:
     return render(parse_scenario(GROUP + line))
 

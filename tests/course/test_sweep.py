@@ -8,7 +8,8 @@ import re
 import pytest
 
 from pyredis.course.claims import check_document
-from pyredis.course.document import CourseError, Document, Task, parse_document
+from pyredis.course.document import Block, CourseError, Document, Task, parse_document
+from pyredis.course.experiments import captions_of
 from pyredis.course.library import find, installed
 from pyredis.course.sweep import cases_of, check_answers, expand
 from pyredis.course.tasks import attempt, is_allowed
@@ -119,6 +120,31 @@ def test_a_task_uses_only_the_terms_that_have_been_taught() -> None:
     epochs = find("lesson", "epochs")["blocks"]
     before = epochs[: epochs.index(task_of(find("lesson", "epochs")))]
     assert "SENTINEL FAILOVER" in str(before)
+
+
+def test_each_word_of_a_solution_has_been_shown_before_the_hint() -> None:
+    shown = ""
+    for lesson in LESSONS:
+        task = task_of(lesson)
+        # The page lists only the scenario of the task. A student need not open the others.
+        shown += task["question"] + lesson["experiments"][task["base"]]["text"]
+        texts = [
+            " ".join([block.get("markdown", ""), *caption_texts(block)])
+            for block in lesson["blocks"]
+        ]
+        at = lesson["blocks"].index(task)
+        known = words_of(" ".join([shown, *texts[:at]]))
+        assert words_of(" ".join(task["solution"])) <= known, lesson["name"]
+        shown += " ".join(texts)
+
+
+def words_of(text: str) -> set[str]:
+    return set(re.findall(r"(?<![\w-])[a-z][a-z-]+(?![\w-])", text.lower()))
+
+
+def caption_texts(block: Block) -> list[str]:
+    has_captions = block["type"] in ("watch", "predict")
+    return [caption["text"] for caption in captions_of(block)] if has_captions else []
 
 
 @pytest.mark.parametrize(
