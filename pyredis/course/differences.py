@@ -5,8 +5,8 @@ from collections.abc import Iterator, Sequence
 from pyredis.course.captions import MomentError, Position, advance, check_caption
 from pyredis.course.document import Document, Experiment, Prediction
 from pyredis.course.experiments import PAGE_SEED, Result, judge, numbered_captions, run_experiment
-from pyredis.lab.glossary import without_marks
 from pyredis.lab.checks.losses import seconds
+from pyredis.lab.glossary import without_marks
 from pyredis.lab.story.format import Story
 
 

@@ -237,6 +237,18 @@ def test_progress_of_the_last_release_opens(page: Any) -> None:
     assert "Right predictions: 2 of 3." in page.inner_text(".end")
 
 
+def test_a_task_that_was_solved_in_2_0_0_stays_solved(page: Any) -> None:
+    stored = json.loads((Path(__file__).parent / "stored_progress.json").read_text("utf-8"))
+    page.evaluate("(stored) => { Object.assign(localStorage, stored); }", stored)
+    assert wait_for_step(visit(page, "lesson/timeouts")) == "task"
+    assert page.get_by_role("button", name="Next").is_visible()
+    assert page.get_by_label("Your lines").input_value() == "set client-timeout 2s"
+    click(page, "Try it")
+    assert page.inner_text(".verdict").startswith("Solved.")
+    page.get_by_label("Section").select_option("Recap")
+    assert "Right predictions: 1 of 4." in page.inner_text(".end")
+
+
 @pytest.mark.parametrize("reloads", [False, True])
 def test_a_returning_tab_shows_the_text_that_another_has_passed(page: Any, reloads: bool) -> None:
     visit(page, "exercise/hash-slots").fill("textarea", "older")

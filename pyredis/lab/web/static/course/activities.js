@@ -92,9 +92,15 @@ export function taskForm({ hint, solution }, scenario, draft, { jobs, signal, on
     fill(outcome);
     const text = input.value;
     draft.endVersion();
-    const { is_solved: isSolved, problem, story, is_prolonged: isProlonged } = await onTry(request, text);
+    const {
+      is_solved: isSolved,
+      problem,
+      story,
+      is_prolonged: isProlonged,
+    } = await onTry(request, text);
     const overtime =
-      isProlonged && html("p.note", {}, `To show the result, the run went on until ${clock(story.end, 1)}.`);
+      isProlonged &&
+      html("p.note", {}, `To show the result, the run went on until ${clock(story.end, 1)}.`);
     if (input.value !== text) tell(changed());
     else if (isSolved) tell(verdict("right", "Solved."), harms(story), overtime, oneSolution);
     else if (!story) tell(verdict("neutral", "Not run:", problem));

@@ -83,7 +83,8 @@ export class Figure {
     fill(this.clock, clock(time));
     fill(this.panels);
     if (wants("history") && run.story.history) this.#addHistory(scene);
-    if (wants("calls") && run.story.history) this.#addHistory({ time, hidesVerdict: true }, "calls");
+    if (wants("calls") && run.story.history)
+      this.#addHistory({ time, hidesVerdict: true }, "calls");
     if (wants("timeline")) this.#addTimeline(time);
     if (wants("inspector")) this.#addInspector(scene, event);
     if (wants("messages")) this.#addMessages(time, event);
