@@ -73,7 +73,7 @@ def test_the_lesson_before_linearizability_shows_calls_without_a_verdict(page: A
     open_at(page, 13, "task", "Repair it")
     line = "load w1 to n1 rate 2 from 2s until 6200ms timeout 400ms counter add"
     assert try_line(page, line).startswith("Solved.")
-    assert page.locator(".operation").count() == 5
+    assert page.locator(".operation").count() == 6
     assert "lineariz" not in page.inner_text(".deck")
 
 

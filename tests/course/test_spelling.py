@@ -114,7 +114,7 @@ def test_a_time_means_the_same_everywhere(time: str) -> None:
     assert "expected a time from 4s" in attack["message"]
 
 
-@pytest.mark.parametrize("text", ["3e", "-1", "two", "1 2", "3 seconds", "", "4 apples", "1e3"])
+@pytest.mark.parametrize("text", ["3e", "-1", "a few", "1 2", "3 seconds", "", "4 apples", "1e3"])
 def test_an_unclear_count_is_not_guessed(text: str) -> None:
     assert read_answer(text, "", "How many writes are lost in two seconds?") is None
 
