@@ -88,6 +88,7 @@ def _campaign(options: argparse.Namespace) -> int:
         (("check", "seeds", "times"), report.checks()),
         (("cause of loss", "seeds", "writes"), report.causes()),
         (("state of a move", "seeds", "faults"), report.states()),
+        (("exemption", "seeds", "recoveries"), report.exemptions()),
     ):
         if not rows:
             continue

@@ -34,6 +34,7 @@ class CommonCheckers:
     def __init__(self, run: CheckedRun, report: Callable[[Violation], None]) -> None:
         self.findings: dict[str, Findings] = {}  # at the end, by client
         self.checks_made: dict[Check, int] = dict.fromkeys(CHECKS, 0)
+        self.exemptions_used: dict[str, int] = {}  # how often a check has needed each
         self._now_us: Callable[[], int] = lambda: run.world.now_us
         self._run = run
         self._nodes = run.nodes

@@ -51,6 +51,7 @@ class Outcome:
     until_us: int = 0  # later than the scenario's end if an expectation was still open then
     counters: dict[str, int] = field(default_factory=dict)
     checks_made: dict[Check, int] = field(default_factory=dict)  # how often each was made
+    exemptions_used: dict[str, int] = field(default_factory=dict)  # by a cluster's recoveries
     lost: list[LostWrites] = field(default_factory=list)
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
     states_hit: list[str] = field(default_factory=list)  # by ``when``, as "import takeover"

@@ -1,16 +1,12 @@
 """What the liveness checks do not demand, because only an operator can restore it.
 
-As in Redis, these are exempt:
-
-- slots that an operator's command has unassigned
-- the slots of an erased primary without an electable replica, or without ``addresses``, even if an
-  operator has assigned them to a node with a smaller epoch
-- an ASK to a node that has lost its IMPORTING mark by a command, a crash or a failover
-- without ``open-slots``, a node's idea of who owns a slot that it is importing
-- a slot that its source has won back with a late claim, and has then released. With ``keep-keys``,
-  the claim must have won more than a node timeout after the command that ended the import.
+Redis needs an operator in each of these cases too. ``tests/lab/exemptions/cluster/`` has a scenario
+for each, whose expectations are the results of Redis. A run counts the recoveries that needed one.
 """
 
+import enum
+import operator
+from functools import reduce
 from typing import TYPE_CHECKING
 
 from pyredis.base.quorum import majority
@@ -24,6 +20,30 @@ if TYPE_CHECKING:
     from pyredis.lab.cluster.process import SimClusterNode
 
 
+class Exemption(enum.StrEnum):
+    """A reason for which a cluster counts as recovered although something is still wrong."""
+
+    UNASSIGNED = "unassigned"
+    """Slots that never had an owner, or that an operator's command has taken from theirs."""
+    ERASED_PRIMARY = "erased-primary"
+    """The slots of an erased primary that has no electable replica, or without ``addresses``.
+
+    This holds even if an operator has assigned them to a node with a smaller epoch.
+    """
+    LATE_CLAIM = "late-claim"
+    """A slot that its source has won back with a late claim, and has then released.
+
+    With ``keep-keys``, the claim must have won more than a node timeout after the import's end.
+    Without it, this covers each slot that a SETSLOT NODE has left without an owner.
+    """
+    LOST_IMPORT = "lost-import"
+    """An ASK to a node that has lost its IMPORTING mark by a command, a crash or a failover."""
+    IMPORTING_VIEW = "importing-view"
+    """Without ``open-slots``, a node's idea of who owns a slot that it is importing."""
+    OUTSIDER = "outsider"
+    """A node that was forgotten, has not completed its MEET, or has founded a second cluster."""
+
+
 class Exemptions:
     """The nodes and slots that need not recover, because only an operator can restore them."""
 
@@ -33,6 +53,7 @@ class Exemptions:
         self._forgotten: set[str] = set()  # IDs that some node was told to forget
         self._introduced: set[str] = set()  # IDs of nodes that were sent CLUSTER MEET
         self._imports: dict[tuple[str, int], int] = {}  # (node, slot) -> incarnation
+        self._reassigned = 0  # the slots of SETSLOT NODE on nodes without ``keep-keys``
         self._released = 0  # the slots that a source has given to its target by command
         self._imported_us: dict[tuple[str, int], int] = {}  # (node, slot) -> end of its import
 
@@ -66,7 +87,7 @@ class Exemptions:
         elif state == b"STABLE":
             self._imports.pop((node.name, slot), None)
         elif state == b"NODE" and not uses("keep-keys", node):
-            self._unassigned |= 1 << (slot % SLOTS)
+            self._reassigned |= 1 << (slot % SLOTS)
         elif state == b"NODE" and slot in node.cluster.migrating:
             self._released |= 1 << slot
         elif state == b"NODE" and (node.name, slot) in self._imports:
@@ -81,6 +102,7 @@ class Exemptions:
     def on_recovery(self, unclaimed: int) -> None:
         """End the exemption of the slots that have an owner again."""
         self._unassigned &= unclaimed
+        self._reassigned &= unclaimed
         self._released &= unclaimed
 
     def members(self) -> dict[str, SimClusterNode]:
@@ -105,16 +127,32 @@ class Exemptions:
 
     def slots(self, members: dict[str, SimClusterNode]) -> int:
         """Return the slots that may stay unclaimed, because only an operator can assign them."""
-        exempt = self._unassigned | self._slots_won_back_late()
+        return reduce(operator.or_, self._slots_by_reason(members).values())
+
+    def needed(self, members: dict[str, SimClusterNode], unclaimed: int) -> set[Exemption]:
+        """Return the exemptions that cover these unclaimed slots, or a node that is no member."""
+        by_reason = self._slots_by_reason(members)
+        reasons = {reason for reason, slots in by_reason.items() if slots & unclaimed}
+        if len(members) < sum(node.knows_others for node in self._nodes.values()):
+            reasons.add(Exemption.OUTSIDER)
+        return reasons
+
+    def _slots_by_reason(self, members: dict[str, SimClusterNode]) -> dict[Exemption, int]:
+        unassigned, erased = self._unassigned, 0
         for node in self._nodes.values():
             if node.cluster.myself.id in self._forgotten:
-                exempt |= node.cluster.myself.slots
+                unassigned |= node.cluster.myself.slots
         for node in members.values():
             for voter in lost_voters(node, members):
-                exempt |= voter.slots
+                erased |= voter.slots
+        recoverable = 0
         if uses("addresses", *members.values()):  # Otherwise no erased primary is replaced.
-            exempt &= ~self._recoverable_slots(members)
-        return exempt
+            recoverable = self._recoverable_slots(members)
+        return {
+            Exemption.UNASSIGNED: unassigned & ~recoverable,
+            Exemption.ERASED_PRIMARY: erased & ~recoverable,
+            Exemption.LATE_CLAIM: (self._reassigned | self._slots_won_back_late()) & ~recoverable,
+        }
 
     def _slots_won_back_late(self) -> int:
         """Return the released slots that their target has lost a node timeout after the import."""

@@ -39,7 +39,13 @@ from pyredis.cluster.rules.availability import REJOIN_MAX_MS, START_MS
 from pyredis.cluster.rules.manual_failover import pause_ms
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.cluster.checked_cluster import SLACK_US, uses
-from pyredis.lab.cluster.exemptions import Exemptions, has_majority, ignored_slots, lost_voters
+from pyredis.lab.cluster.exemptions import (
+    Exemption,
+    Exemptions,
+    has_majority,
+    ignored_slots,
+    lost_voters,
+)
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 if TYPE_CHECKING:
@@ -121,6 +127,7 @@ class ClusterLiveness:
         self._checked_us: int | None = None  # the time of the last check that was due
         self._stopwatches: defaultdict[Check, _Stopwatch] = defaultdict(_Stopwatch)
         self._exemptions = Exemptions(self._nodes, unassigned=0 if run.scenario.shards else ALL)
+        run.checkers.exemptions_used = dict.fromkeys(Exemption, 0)
         for node in self._nodes.values():
             node.on_command = self._on_command
         run.for_each_step(self._expect_step)
@@ -197,6 +204,8 @@ class ClusterLiveness:
         elif not self._is_healthy and not self._is_any_node_blocked():
             self._is_healthy = True
             self.last_healthy_since_us = self._world.now_us
+            for exemption in survey.excused | self._exemptions.needed(members, survey.unclaimed):
+                self._run.checkers.exemptions_used[exemption] += 1
             self._exemptions.on_recovery(survey.unclaimed)
 
     def _is_any_node_blocked(self) -> bool:
@@ -233,6 +242,7 @@ class _Survey:
         self._exemptions = exemptions
         self._exempt = exemptions.slots(members)
         self._primaries = [n for n in members.values() if not n.cluster.myself.is_replica]
+        self.excused: set[Exemption] = set()  # what the checks have overlooked
         self.unclaimed = ALL
         for node in self._primaries:
             self.unclaimed &= ~node.cluster.myself.slots
@@ -274,9 +284,14 @@ class _Survey:
         for node in self._members.values():
             known = node.cluster.nodes.get(myself.id)
             believed = 0 if known is None else known.slots & ~self.unclaimed
-            differing = (believed ^ myself.slots) & ~ignored_slots(node)
+            differing = believed ^ myself.slots
+            if differing & ignored_slots(node):
+                self.excused.add(Exemption.IMPORTING_VIEW)
+                differing &= ~ignored_slots(node)
             for voter in lost_voters(node, self._members):  # It can never concede a slot.
-                differing &= ~(voter.slots & self._exempt)
+                if differing & voter.slots & self._exempt:
+                    self.excused.add(Exemption.ERASED_PRIMARY)
+                    differing &= ~(voter.slots & self._exempt)
             if differing:
                 return f"{owner.name} and {node.name} disagree about slots {describe(differing)}"
         return ""
@@ -285,10 +300,11 @@ class _Survey:
         """Check that the targets of a primary's migrations do not send its clients back."""
         for slot, member in owner.cluster.migrating.items():
             target = self._members.get(member.id)
-            if target is None or not self._exemptions.should_import(target, slot):
+            if target is None or slot in target.cluster.importing:
                 continue
-            if slot not in target.cluster.importing:
+            if self._exemptions.should_import(target, slot):
                 return f"slot {slot}: {owner.name} replies ASK, {target.name} replies MOVED"
+            self.excused.add(Exemption.LOST_IMPORT)
         return ""
 
     def service(self) -> str:

@@ -294,6 +294,7 @@ class Simulation:
                     f"writes of {client} are not on all of them"
                 )
         outcome.checks_made = checkers.checks_made
+        outcome.exemptions_used = checkers.exemptions_used
         outcome.trace_hash = self.trace.digest()
         outcome.counters = {
             "full-syncs": self.nodes_count("full-syncs"),

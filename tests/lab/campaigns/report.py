@@ -36,6 +36,8 @@ class CampaignReport:
         self._writes: Counter[str] = Counter()  # by cause
         self._reached: Counter[str] = Counter()  # seeds, by state of an atomic move
         self._faults: Counter[str] = Counter()  # by that state
+        self._exempted: Counter[str] = Counter()  # seeds, by exemption
+        self._recoveries: Counter[str] = Counter()  # by exemption
         self._totals: Counter[str] = Counter()
 
     def add(self, outcome: Outcome) -> None:
@@ -49,6 +51,8 @@ class CampaignReport:
             self._writes[lost.cause] += len(lost.numbers)
         self._reached.update(set(outcome.states_hit))
         self._faults.update(outcome.states_hit)
+        self._exempted.update({name: min(1, n) for name, n in outcome.exemptions_used.items()})
+        self._recoveries.update(outcome.exemptions_used)
         self._totals.update(outcome.counters)
 
     @property
@@ -76,6 +80,10 @@ class CampaignReport:
     def states(self) -> list[Row]:
         """Return, for each state of an atomic move, in which share of seeds a fault hit it."""
         return sorted(self._rows(self._reached, self._faults))
+
+    def exemptions(self) -> list[Row]:
+        """Return, for each exemption, the share of seeds and the recoveries that needed it."""
+        return self._rows(self._exempted, self._recoveries)
 
     def _rows(self, seeds: Counter[str], counts: Counter[str]) -> list[Row]:
         return [Row(name, count / self.seeds, counts[name]) for name, count in seeds.items()]

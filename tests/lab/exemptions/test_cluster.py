@@ -1,6 +1,7 @@
-"""Runs just outside the exemptions of the cluster's checks."""
+"""Runs just inside and just outside the exemptions of the cluster's checks."""
 
 import re
+from pathlib import Path
 
 import pytest
 
@@ -12,10 +13,13 @@ from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election, health
 from pyredis.lab.checks.losses import Cause
 from pyredis.lab.cluster import exemptions, false_alarm_check
+from pyredis.lab.cluster.exemptions import Exemption
 from pyredis.lab.cluster.failover_model import elections
 from pyredis.lab.cluster.process import SimClusterNode
 from pyredis.lab.run.simulation import Simulation
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.replication.role import Replication
+from pyredis.testbed.run import Setup, run_real
 from tests.lab.losses import CLUSTER, causes, deletes, run, transaction, violation
 
 IMPORT = """
@@ -27,6 +31,28 @@ IMPORT = """
     at 4600ms start b1
     end 5s
 """
+
+
+def scenario_of(exemption: Exemption) -> str:
+    return (Path(__file__).with_name("cluster") / f"{exemption}.txt").read_text("utf-8")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("exemption", Exemption)
+def test_an_exemption_is_documented_and_counted(exemption: Exemption) -> None:
+    manual = Path(exemptions.__file__).parents[1] / "README.md"
+    assert f"| `{exemption}` |" in manual.read_text("utf-8")
+    outcome = run(scenario_of(exemption))
+    assert outcome.succeeded, outcome.violations[0]
+    assert [name for name, count in outcome.exemptions_used.items() if count] == [exemption]
+
+
+@pytest.mark.linux("A scenario's hosts need all of 127.0.0.0/8")
+@pytest.mark.parametrize("exemption", Exemption)
+def test_redis_needs_an_exemption_too(exemption: Exemption, reference_server: str) -> None:
+    scenario = parse_scenario(scenario_of(exemption))
+    outcome = run_real(scenario, 1, Setup(dict.fromkeys(scenario.servers, (reference_server,))))
+    assert outcome.succeeded, outcome.violations[0]
 
 
 def one_less_than_a_majority(voters: int) -> int:
