@@ -181,8 +181,9 @@ class DataNode(Node):
         engine.ctx = DataContext(engine, self)
 
     def start(self) -> None:
-        """Start replication: a replica connects to its primary."""
+        """Start replication, and then give the journal a snapshot if it has none."""
         self.replication.start()
+        self.loader.files.write_first_snapshot()
 
     def info_counters(self) -> dict[str, int]:
         """Return the counters of replication, eviction, scripting and forks for INFO stats."""
@@ -268,9 +269,10 @@ class DataNode(Node):
         is_saved = self.saver.save_before_exit(save=save, nosave=nosave, force=force)
         # A replica that is loading its primary's snapshot has skipped the save.
         is_saved = is_saved and (nosave or not self.engine.loading)
+        # With NOSAVE, the operator has asked for the files as they are.
         is_persistent = bool(save or self.engine.config.save) or self.aof.on
-        self.replication.guard.recorder.on_exit(is_complete=is_saved and is_persistent)
-        self.loader.files.journal.finish(removes=is_saved)
+        self.replication.guard.recorder.on_exit(is_complete=is_saved and (is_persistent or nosave))
+        self.loader.files.finish(is_saved=is_saved)
 
     def dismantle(self) -> None:
         """Also break the cycles between each component and its own parts."""

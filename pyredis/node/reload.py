@@ -31,7 +31,7 @@ def reload_snapshot(
     if save and not saver.write_file():
         raise Error("ERR")
     if engine.ks.unit.commands:  # The snapshot has these writes, and the journal would repeat them.
-        loader.files.journal.close()
+        loader.files.journal.on_data_replaced()
     try:
         with contextlib.closing(file.open()) as source:
             loading = Loading(loader, source)

@@ -14,6 +14,7 @@ The modules in this folder use it on behalf of a server: ``store`` (atomic file 
 Redis has nothing like the following: ``position`` (which writes a copy has), ``labels`` (what files
 say about themselves), ``journal/`` (the writes since the snapshot), ``kept`` (data that loses),
 ``space`` (a full disk), and ``data_files``, which uses them whenever the snapshot is replaced.
+``startup`` plans a start from the facts that ``inspection`` collects.
 
 ``aof/`` implements the append-only file: ``manifest`` (the list of its files), ``feed`` (appending
 and fsync), ``syntax`` and ``loading`` (parsing and replay), ``files`` (the AOF directory),

@@ -1,21 +1,37 @@
-"""What happens to the other data files when a save or a full sync replaces the snapshot.
+"""The snapshot, the journal and the AOF together: what happens to the others when one changes.
 
-Before: the old snapshot is kept, unless the new data contains it, and the journal begins a part.
-After: the journal drops what the new snapshot has made needless.
+Before a save or a full sync replaces the snapshot, the old one is kept, unless the new data
+contains it, and the journal begins a part. Afterwards the journal drops what the new snapshot has
+made needless.
 """
 
 import contextlib
-from collections.abc import Callable, Sequence
+import functools
+from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from pyredis.persistence.journal import files as journal_files
-from pyredis.persistence.journal.journal import Journal
-from pyredis.persistence.labels import ABSENT, AOF_END, NAME, Label, label_of, position_of
+from pyredis.persistence.journal.journal import Journal, State
+from pyredis.persistence.kept import FOLDER
+from pyredis.persistence.labels import (
+    ABSENT,
+    AOF_END,
+    NAME,
+    POSITION,
+    Label,
+    chunks_of,
+    label_of,
+    position_of,
+)
+from pyredis.persistence.position import UNWRITTEN
+from pyredis.persistence.startup import Next, Source
+from pyredis.persistence.store import StoreError
 
 if TYPE_CHECKING:
     from pyredis.persistence.aof.manager import AofManager
+    from pyredis.persistence.kept import Content
     from pyredis.persistence.position import Position
     from pyredis.persistence.saver import RdbFile, Saver
+    from pyredis.persistence.startup import Folder, Plan
 
 
 class DataFiles:
@@ -25,29 +41,96 @@ class DataFiles:
         self._saver = saver
         self._config = saver.engine.config
         self._aof = aof
-        self.journal = Journal(saver, self._aof_end)
-        self.on_change: list[Callable[[], None]] = []  # of ``snapshots`` or of ``are_complete``
-        self.snapshots: tuple[str, ...] = (ABSENT,)  # the one on disk and a coming one, by name
-        self.is_beyond_snapshot = False  # the data was recovered, and the snapshot may be wanted
+        self.journal = Journal(saver, self._aof_end, self._changed)
+        self.on_change: list[Callable[[], None]] = []  # of the next two, or of ``are_complete``
+        self.snapshots: tuple[str, ...] = (ABSENT,)  # the IDs of the one on disk and a coming one
+        self.modified = ""  # the modification time of the one on disk, unless one is coming
+        self._plan: Plan | None = None  # of the start; None while the data is being loaded
 
-    def start(self, label: Label) -> None:
-        """Begin to follow the files. The data has been loaded, and ``label`` is the snapshot's."""
+    # The start and the end
+
+    def start(self, folder: Folder, plan: Plan) -> None:
+        """Carry out the rest of a start's plan, and follow the files. The data has been loaded."""
         saver, journal = self._saver, self.journal
-        self.snapshots = (label.name,)
-        journal.start(saver.place())
-        journal.on_change.append(self._changed)
+        self._plan = plan
+        self._set_snapshots(folder.snapshot.name)
+        is_kept = not plan.keep or self._keep_journal(folder, plan)
+        loaded = [name for name in plan.chain if name not in plan.keep]
+        journal.start([*loaded, *plan.delete, *(plan.keep if is_kept else ())])
+        if plan.journal is Next.APPEND:
+            journal.resume(folder.snapshot.name, folder.journal.heads if plan.chain else {})
+        elif plan.journal is Next.REWRITE:
+            journal.rewrite_now()
         saver.before_save, saver.after_save = self._before_save, self._after_save
         saver.on_removed = lambda: self._set_snapshots(ABSENT)
         saver.space.sources += [saver.kept.expendable, journal.expendable]
         self._aof.on_state_change.append(self._on_aof_change)
         self._aof.on_error_change.append(self._changed)
-        saver.engine.on_data_replaced.append(journal.close)
+        saver.engine.on_data_replaced.append(journal.on_data_replaced)
+
+    def _keep_journal(self, folder: Folder, plan: Plan) -> bool:
+        """Keep the journal's files that the plan names, and return whether that has succeeded."""
+        snapshot, kept = self._saver.place(), self._saver.kept
+        files: dict[str, Content] = dict.fromkeys(plan.keep, snapshot.disk)
+        identity = f"journal {folder.snapshot.name}"
+        with contextlib.suppress(OSError):
+            identity += f" {position_of(snapshot.disk, plan.keep)}"
+        if folder.journal.is_stamp_valid:
+            return kept.keep("The journal", identity, files)
+        # The next save replaces the snapshot that these writes need. It is copied, not linked,
+        # since the next restore may overwrite this very file.
+        copy = functools.partial(_read_file, snapshot)
+        if not kept.keep("The journal", identity, files | {snapshot.name: copy}):
+            return kept.keep("The journal", identity, files)
+        advice = (
+            f" To get its writes back, stop the server, delete {snapshot.name}.journal*, and copy "
+            f"the files of that copy from {FOLDER}/ without their prefix."
+        )
+        self._saver.engine.log(
+            "warning",
+            f"The journal is not loaded, because {snapshot.name} has been restored or copied, or "
+            f"the server had moved to another path.{advice if self._config.protect_files else ''}",
+        )
+        return True
+
+    def write_first_snapshot(self) -> None:
+        """End a start that has found no snapshot for its journal to continue.
+
+        The startup guard must have seen the folder before, and then records the new file.
+        """
+        if self._plan is None or self._plan.journal is not Next.SAVE:
+            return
+        if Source.JOURNAL in self._plan.load:  # Release 2.0.0 wrote journals without a snapshot.
+            self._saver.write_file()
+        elif name := self._write_empty_snapshot():
+            self.journal.resume(name, {})
+
+    def _write_empty_snapshot(self) -> str:
+        """Write a snapshot without data and return its ID, or pause the journal and return ""."""
+        name = self.journal.new_name()
+        self._set_snapshots(ABSENT, name)
+        try:
+            self._saver.write_empty_file({NAME: name, POSITION: str(UNWRITTEN)})
+        except StoreError as error:
+            self.journal.pause(str(error))
+            return ""
+        self._set_snapshots(name)
+        return name
+
+    def finish(self, *, is_saved: bool) -> None:
+        """End the journal at the exit. It stays only if a wanted snapshot was not written."""
+        if self._plan is not None:
+            self.journal.finish(removes=is_saved)
+
+    # The running server
 
     @property
     def are_complete(self) -> bool:
         """Whether a start with the same settings would find every write after a crash."""
-        is_aof_whole = self._aof.on and not self._aof.errors.write_error
-        return self.journal.is_whole or (self.journal.began_with_aof and is_aof_whole)
+        plan = self._plan
+        began_with_aof = plan is not None and (plan.begins_aof or Source.AOF in plan.load)
+        is_aof_complete = self._aof.on and not self._aof.errors.write_error
+        return self.journal.state is State.WRITING or (began_with_aof and is_aof_complete)
 
     def note_position(self) -> None:
         """Let the AOF and the journal note their exact position, because the data is copied."""
@@ -55,11 +138,19 @@ class DataFiles:
         self.journal.note_position()
 
     def rewrite_journal_if_due(self) -> None:
-        """Start a rewrite of the journal, if it needs one."""
-        if self.journal.is_rewrite_due():
-            if not self.journal.is_ours:
-                self._keep_old_files(self._saver.place(), self._saver.position())
-            self.journal.rewrite()
+        """Rewrite the journal, if it needs that."""
+        journal = self.journal
+        if not journal.is_rewrite_due():
+            return
+        snapshot = self._saver.place()
+        if journal.foreign_files():
+            self._keep_old_files(snapshot, self._saver.position())
+        if journal.state is State.REWRITING and not snapshot.disk.exists(snapshot.name):
+            self._write_empty_snapshot()
+        if journal.state is State.FAILED:
+            journal.rewrite_now()
+        else:
+            journal.rewrite_in_background()
 
     # The AOF
 
@@ -67,7 +158,7 @@ class DataFiles:
         return {AOF_END: end} if (end := self._aof.stopped_at) else {}
 
     def _on_aof_change(self) -> None:
-        if self.journal.is_whole and self._aof.off and self._aof.stopped_at:
+        if self.journal.state is State.WRITING and self._aof.off and self._aof.stopped_at:
             self.journal.begin_part(self.journal.new_name())  # It notes where the AOF has ended.
         self._changed()
 
@@ -88,25 +179,22 @@ class DataFiles:
         name = fields.get(NAME, "")
         self.journal.on_save_end(name, ok=ok)
         if ok:
-            self.is_beyond_snapshot = False
             self._set_snapshots(name)
 
     def _keep_old_files(self, file: RdbFile, *winners: Position | None) -> Label:
         """Keep a snapshot and its journal unless a winner contains them; return its label."""
         disk, kept = file.disk, self._saver.kept
         label = Label()
-        is_foreign = self._config.save and not self.journal.is_ours
-        journal = journal_files.all_files(file) if is_foreign else []
+        journal = self.journal.foreign_files() if self._config.save else []
         with contextlib.suppress(OSError):  # A file that cannot be read cannot be kept.
             label = label_of(*file)
-            snapshot = [] if label.head.is_blank else [file.name]
             end = position_of(disk, journal)
-            losers = [end, label.position] if snapshot else [end]
-            if not all(_is_contained(each, winners) for each in losers):
-                names = [file.name, *journal] if label.name != ABSENT else journal
-                kept.keep(names[0], f"{label.name} {end}", dict.fromkeys(names, disk))
-            elif snapshot and self.is_beyond_snapshot:
-                kept.keep_previous(*file)
+            losers = [end] if label.head.is_blank else [end, label.position]
+            names = [file.name, *journal] if label.name != ABSENT else journal
+            if all(_is_contained(loser, winners) for loser in losers) or kept.keep(
+                names[0], f"{label.name} {end}", dict.fromkeys(names, disk)
+            ):
+                self.journal.take_over(journal)
         return label
 
     # Data from another server
@@ -126,23 +214,26 @@ class DataFiles:
     def before_sync(self, file: RdbFile, winner: Position | None) -> None:
         """Prepare for the primary's snapshot to replace ``file``."""
         if (position := self._saver.position()) is not None:
-            self.is_beyond_snapshot = False
             self._keep_old_files(file, position, winner)
 
     def after_sync(self, file: RdbFile) -> None:
         """Go on from the primary's snapshot, which has replaced the data and ``file``."""
         name = ""
-        if self._saver.position() is not None:
+        if self._plan is not None and self._saver.position() is not None:
             with contextlib.suppress(OSError):
                 name = label_of(*file).name
         self._set_snapshots(name)
         if name:
-            self.journal.restart(name)
-        else:
+            self.journal.resume(name, {})
+        elif self._plan is not None:
             self.journal.on_save_end(name, ok=True)
 
     def _set_snapshots(self, *names: str) -> None:
-        self.snapshots = names
+        self.snapshots, self.modified = names, ""
+        if len(names) == 1:
+            with contextlib.suppress(OSError):
+                disk, name = self._saver.place()
+                self.modified = str(disk.times(name)[0])
         self._changed()
 
     def _changed(self) -> None:
@@ -150,5 +241,9 @@ class DataFiles:
             job()
 
 
+def _read_file(file: RdbFile, prefix: str) -> Iterator[bytes]:
+    return chunks_of(*file)
+
+
 def _is_contained(position: Position | None, winners: Sequence[Position | None]) -> bool:
-    return position is not None and any(each and each.contains(position) for each in winners)
+    return position is not None and any(winner and winner.contains(position) for winner in winners)

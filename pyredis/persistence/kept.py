@@ -3,6 +3,8 @@
 A *copy* is one file or several, whose names begin with a serial number and a checksum of what the
 copy holds, as in ``3-9f3c11aa-dump.rdb``. So nothing is kept twice, and the oldest copy is known.
 A file is kept by a hard link where possible, which needs neither time nor space.
+
+Servers that share a folder share ``kept`` too, so each deletes only the copies of its own files.
 """
 
 import contextlib
@@ -20,7 +22,10 @@ if TYPE_CHECKING:
 
 FOLDER: Final = "kept"
 COPIES_MAX: Final = 3
-PREVIOUS: Final = "previous-"  # before the name of a snapshot that is only an earlier state
+_PREVIOUS: Final = "previous-"  # Release 2.0.0 has left an earlier snapshot under this prefix.
+_GITIGNORE: Final = ".gitignore"
+_IGNORED: Final = b".gitignore\n[0-9]*-*\n"
+_DEFAULT_AOF_FOLDER: Final = "appendonlydir"
 _PREFIX: Final = re.compile(r"(\d{1,9})-([0-9a-f]{8})-")
 
 type Content = Disk | Callable[[str], Iterable[bytes]]
@@ -51,44 +56,67 @@ class Kept:
                     by_number.setdefault(int(found[1]), []).append(name)
         return [by_number[number] for number in sorted(by_number)]
 
+    @property
+    def _aof_tag(self) -> str:
+        """What precedes the names of an AOF's files, which other servers' AOFs may have too."""
+        name = self._engine.config.appenddirname
+        return "" if name == _DEFAULT_AOF_FOLDER else f"{name}-"
+
+    def _own_copies(self) -> list[list[str]]:
+        """Return the copies of this server's files, the oldest first."""
+        config, disk = self._engine.config, self._disk()
+        target = disk.resolve(config.dbfilename)[1] if disk is not None else config.dbfilename
+        stems = (config.dbfilename, target, self._aof_tag + config.appendfilename)
+        copies = self.copies()
+        return [names for names in copies if _PREFIX.sub("", names[0], count=1).startswith(stems)]
+
     def expendable(self) -> list[tuple[Disk, list[str]]]:
         """Return the copies in the order in which they give way on a full disk."""
         if (folder := self._folder) is None:
             return []
-        previous = PREVIOUS + self._engine.config.dbfilename
-        return [(folder, names) for names in [[previous], *self.copies()]]
+        previous = _PREVIOUS + self._engine.config.dbfilename
+        return [(folder, names) for names in [[previous], *self._own_copies()]]
 
-    def keep(self, what: str, identity: str, files: Mapping[str, Content]) -> None:
+    def clear(self) -> None:
+        """Delete this server's copies for good, since FLUSHALL must leave no data on the disk."""
+        for folder, names in self.expendable():
+            if any(map(folder.exists, names)):
+                remove_all(folder, names)
+                with contextlib.suppress(OSError):
+                    folder.sync_directory()
+
+    def keep(self, what: str, identity: str, files: Mapping[str, Content]) -> bool:
         """Keep files as one copy, unless there is one of this ``identity``.
 
-        ``what`` describes them in the log. The caller then replaces or deletes the originals.
+        ``what`` describes them in the log. Return False if a copy is wanted, but cannot be made.
         """
-        folder, copies = self._folder, self.copies()
-        prefixes = [found for names in copies if (found := _PREFIX.match(names[0]))]
+        folder, first_name = self._folder, next(iter(files))
+        if folder is None:
+            return True
+        own_copies = self._own_copies()
         checksum = f"{zlib.crc32(identity.encode()):08x}"
-        if folder is None or any(each[2] == checksum for each in prefixes):
-            return
-        prefix = f"{int(prefixes[-1][1]) + 1 if prefixes else 1}-{checksum}-"
+        if any(names[0].split("-")[1] == checksum for names in own_copies):
+            return True
+        last_number = max((int(names[0].split("-")[0]) for names in self.copies()), default=0)
+        is_aof = first_name.startswith(self._engine.config.appendfilename)
+        prefix = f"{last_number + 1}-{checksum}-{self._aof_tag if is_aof else ''}"
         if not self._put(folder, what, prefix, files):
-            return
-        path = f"{FOLDER}/{prefix}{next(iter(files))}"
+            return False
+        path = f"{FOLDER}/{prefix}{first_name}"
         self._engine.log("warning", f"{what} is about to be replaced, and is kept as {path}.")
-        for names in copies[: 1 - COPIES_MAX]:
+        for names in own_copies[: 1 - COPIES_MAX]:
             remove_all(folder, names)
         for job in self.on_kept:
             job(path)
-
-    def keep_previous(self, disk: Disk, name: str) -> None:
-        """Keep a snapshot that the data has gone beyond, in place of the last such one."""
-        if (folder := self._folder) is not None:
-            remove_all(folder, [PREVIOUS + name])
-            if self._put(folder, name, PREVIOUS, {name: disk}):
-                self._engine.log("notice", f"The last snapshot stays as {FOLDER}/{PREVIOUS}{name}.")
+        return True
 
     def _put(self, folder: Disk, what: str, prefix: str, files: Mapping[str, Content]) -> bool:
         """Add files to the folder durably, or log why not and return False."""
         try:
             folder.make()
+            if not folder.exists(_GITIGNORE):
+                with contextlib.suppress(OSError):  # A hard link fits even on a full disk.
+                    _write_gitignore(folder)
             for name, content in files.items():
                 if callable(content):
                     store(folder, prefix + name, f"temp-{name}", content(prefix))
@@ -100,6 +128,12 @@ class Kept:
             self._engine.log("warning", f"{what} cannot be kept: {error}")
             return False
         return True
+
+
+def _write_gitignore(folder: Disk) -> None:
+    """Keep git from committing the copies, since the folder may be inside a project."""
+    with contextlib.closing(folder.create(_GITIGNORE)) as file:
+        file.write(_IGNORED)
 
 
 def _link_or_copy(source: Disk, name: str, folder: Disk, new: str) -> None:

@@ -1,28 +1,26 @@
-"""Loading a server's dataset: which file is read at startup, and how the new data is installed.
+"""Loading a server's dataset: carrying out the plan of a start, and installing new data.
 
 ``loading.py`` reads one RDB file and ``aof/loading.py`` one AOF, each in short time slices. This
 module records which load is in progress; during it, clients receive -LOADING. Besides the startup,
 a replica's full synchronization, DEBUG RELOAD and Raft's snapshots use it.
 
-A start trusts ``appendonly``, as Redis does, and reads no file's time:
-
-    appendonly no                                   the snapshot and its journal
-    appendonly yes, no AOF or a switched-off one    the same (with ``protect-files``)
-    appendonly yes, otherwise                       the AOF
+``startup.py`` decides which files a start loads.
 
 Modeled on Redis' ``loadDataFromDisk``. The log messages match Redis'.
 """
 
 import contextlib
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Final
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from pyredis.persistence.aof.loading import AofError, AofLoading
 from pyredis.persistence.data_files import DataFiles
-from pyredis.persistence.journal import files as journal_files
-from pyredis.persistence.labels import ABSENT, AOF_END, Label, label_of, position_of
+from pyredis.persistence.inspection import inspect_folder
+from pyredis.persistence.journal.files import is_base
+from pyredis.persistence.labels import position_of
 from pyredis.persistence.loading import LoadError, Loading, log_summary
 from pyredis.persistence.position import UNWRITTEN, Position
+from pyredis.persistence.startup import Damage, Folder, Next, Plan, Source, plan_start
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
@@ -32,7 +30,8 @@ if TYPE_CHECKING:
     from pyredis.persistence.indexes import Indexes
     from pyredis.persistence.rdb.dataset import Dataset
 
-RAFT_FOLDER: Final = "raft"  # within ``dir``; it holds the data of a member of a Raft group
+type ExpiredKeys = Sequence[tuple[int, bytes]]
+"""The keys that a load has skipped because they had expired, each with its database."""
 
 
 class DataLoader:
@@ -56,15 +55,14 @@ class DataLoader:
         self.keys_expired = 0  # the keys that it skipped because they had expired
 
         # The start
-        self.sources: list[str] = []  # what it has loaded: "snapshot", "journal" or "aof"
+        self._folder, self._plan = Folder(), Plan()
+        self.sources: list[str] = []  # what it has loaded, as the values of ``Source``
         self.position: Position | None = UNWRITTEN  # of what it has loaded; None if unknown
-        self.ignores_aof = False  # one with other data
-        self.is_damaged = False  # the journal or the AOF could not be loaded to its end
-        self.on_position: Callable[[Position | None], None] = lambda position: None
-        self.on_loaded: list[Callable[[Dataset], None]] = []  # run if it has loaded only a snapshot
-        self._label = Label()  # of the snapshot
-        self._journal: dict[str, Mapping[str, str]] = {}  # the files that continue the snapshot
-        self._has_journal = self._has_journal_writes = False
+        self.is_damaged = False  # The journal or the AOF could not be loaded to its end.
+        self._aux: Mapping[bytes, bytes] = {}  # the AUX fields that are true of the loaded data
+        self._expired_keys: ExpiredKeys = ()
+        self.on_loaded: list[Callable[[Position | None, Mapping[bytes, bytes], ExpiredKeys], None]]
+        self.on_loaded = []  # called with these three facts at its end
 
     def connect(self, disk: Disk) -> None:
         """Set the disk to load from. This must precede ``begin_loading``."""
@@ -83,7 +81,9 @@ class DataLoader:
     @property
     def has_found_log(self) -> bool:
         """Whether the start has found a journal or an AOF to load, even one without writes."""
-        return self._has_journal or "aof" in self.sources
+        journal = self._folder.journal
+        has_journal = journal.is_stamp_valid and bool(journal.chain or journal.strays)
+        return (has_journal and self._plan.journal is not Next.NOTHING) or "aof" in self.sources
 
     # At startup
 
@@ -93,100 +93,57 @@ class DataLoader:
         The caller then calls ``load_slice`` until it returns None. Meanwhile, clients receive
         -LOADING.
         """
-        disk = self._disk
-        assert disk is not None
-        if disk.sub(RAFT_FOLDER).exists("log"):
-            raise LoadError(
-                f"{disk.folder} belongs to a member of a Raft group. Start it with raft-nodes, or "
-                "use another dir. To leave the group with its data, run SAVE on it and copy the "
-                "RDB file."
-            )
         self._aof.prepare()
-        config = self.engine.config
+        self._follow_plan(inspect_folder(self._saver, self._aof.files))
+        return self.loading is not None
+
+    def _follow_plan(self, folder: Folder) -> None:
+        """Plan the start for this folder, and begin to load the first source. Raises LoadError."""
+        self._folder, self._plan = folder, plan_start(folder, self.engine.config)
+        if refusal := self._plan.refusal:
+            is_about_snapshot = refusal == folder.snapshot_error
+            raise LoadError(refusal) if is_about_snapshot else AofError(refusal)
+        self._aof.note_stopped(self._plan.stopped_aof)
+        self._load_next()
+
+    def _load_next(self) -> None:
+        """Begin to load the next source of the plan, or finish the start. Raises LoadError."""
+        sources = [source for source in self._plan.load if source.value not in self.sources]
+        openers = {
+            Source.SNAPSHOT: self._open_snapshot,
+            Source.JOURNAL: self._open_journal,
+            Source.AOF: self._open_aof,
+        }
+        self.set_loading(openers[sources[0]]() if sources else None)
+        if self.loading is None:
+            self._finish()
+
+    def _open_snapshot(self) -> Loading:
         try:
-            self._read_labels()
-            uses_aof = config.appendonly and self._prefers_aof(disk)
+            file = self._saver.place().open()
         except OSError as error:
-            raise AofError(f"Can't examine the data in {disk.folder}: {error}") from error
-        loading = self._open_aof(disk) if uses_aof else self._open_snapshot(disk)
-        if loading is None:
-            self._finish(UNWRITTEN, uses_aof=uses_aof)
-        else:
-            self.set_loading(loading)
-        return loading is not None
+            raise LoadError(
+                f"Fatal error: can't open the RDB file {self.engine.config.dbfilename} for "
+                f"reading: {error.strerror}"
+            ) from error
+        return Loading(self, file, keeps_expired=Source.JOURNAL in self._plan.load)
 
-    def _read_labels(self) -> None:
-        """Find out which snapshot there is, its journal, and whether the AOF is switched off."""
-        config, snapshot = self.engine.config, self._saver.place()
-        # A server without save points may share its folder with the one that writes the journal.
-        may_load = config.save or (
-            config.appendonly and not self._saver.claims.is_snapshot_foreign()
-        )
-        has_journal = self._has_journal = bool(may_load and journal_files.all_files(snapshot))
-        with contextlib.suppress(OSError):  # If the snapshot is needed, loading it reports that.
-            if has_journal or config.notes_positions:
-                self._label = label_of(*snapshot)
-        if has_journal:
-            try:
-                self._journal = journal_files.chain(snapshot, self._label.name)
-                self._has_journal_writes = journal_files.has_writes(snapshot, list(self._journal))
-            except OSError as error:
-                self._report_damage(str(error))
-                self._journal = {}
-        marks = [each.get(AOF_END) for each in (self._label.head.fields, *self._journal.values())]
-        if any(marks) and (aof_end := self._aof.files.end()) in marks:
-            self._aof.stopped_at = aof_end
+    def _open_journal(self) -> AofLoading:
+        loading = AofLoading(self, self._saver.place().disk, self._plan.chain, is_journal=True)
+        loading.position = self.position
+        loading.note_stream(self._aux)
+        return loading
 
-    def _prefers_aof(self, disk: Disk) -> bool:
-        """Return whether to start from the AOF, even from a new one. Raises AofError, OSError."""
-        config, files = self.engine.config, self._aof.files
-        if not config.protect_files:
-            return True
-        files.upgrade_legacy_file()
-        files.check_unlisted()
-        if files.manifest.empty:
-            return not (self._has_journal_writes or self._has_snapshot(disk))
-        return not self._aof.stopped_at
-
-    def _has_snapshot(self, disk: Disk) -> bool:
-        """Return whether the RDB file exists. Raises AofError if its disk seems to be missing."""
-        config = self.engine.config
-        folder, name = disk.resolve(config.dbfilename)
-        if config.protect_files and folder is not disk and not folder.exists(name):
-            raise AofError(
-                f"{config.dbfilename} is a link to {name} in {folder.folder}, which does not "
-                "exist. Mount its disk. To start without it, remove the link, or start once with "
-                "protect-files no."
-            )
-        return folder.exists(name)
-
-    def _open_aof(self, disk: Disk) -> AofLoading | None:
+    def _open_aof(self) -> AofLoading | None:
+        assert self._disk is not None
         loading = self._aof.begin_loading(self)
         name = self.engine.config.dbfilename
-        if loading is None and disk.exists(name):
+        if loading is None and self._disk.exists(name):
             self.engine.log(
                 "warning",
                 f"Warning: there is no append-only file, and with protect-files no, {name} is not "
                 "loaded in its place.",
             )
-        return loading
-
-    def _open_snapshot(self, disk: Disk) -> Loading | AofLoading | None:
-        name = self.engine.config.dbfilename
-        try:
-            file = disk.open(name)
-        except FileNotFoundError:
-            self._has_snapshot(disk)
-            return self._open_journal() if self._has_journal_writes else None
-        except OSError as error:
-            raise LoadError(
-                f"Fatal error: can't open the RDB file {name} for reading: {error.strerror}"
-            ) from error
-        return Loading(self, file, keeps_expired=self._has_journal_writes)
-
-    def _open_journal(self) -> AofLoading:
-        loading = AofLoading(self, self._saver.place().disk, list(self._journal), is_journal=True)
-        loading.position = self._label.position
         return loading
 
     def load_slice(self) -> float | None:
@@ -201,8 +158,10 @@ class DataLoader:
                 return pause_s
             if isinstance(loading, Loading):
                 self._on_snapshot_read(loading)
+            elif loading.is_journal:
+                self._on_journal_read(loading)
             else:
-                self._on_commands_read(loading)
+                self._on_aof_read(loading)
         except LoadError:
             self.set_loading(None)
             raise
@@ -210,77 +169,55 @@ class DataLoader:
 
     def _on_snapshot_read(self, loading: Loading) -> None:
         dataset = self.install_dataset(loading)
-        self._log_loaded("snapshot", "disk", loading)
-        if self._has_journal_writes:
-            self.set_loading(self._open_journal())
-            return
-        self._finish(self._label.position, dataset=dataset)
+        self._log_loaded(Source.SNAPSHOT, "disk", loading)
+        self.position = self._folder.snapshot.position
+        self._aux, self._expired_keys = dataset.aux, dataset.expired_keys
+        self._load_next()
 
-    def _on_commands_read(self, loading: AofLoading) -> None:
-        if loading.is_journal:
-            self.sources.append("journal")
-            if loading.damage:
-                self._report_damage(loading.damage)
-        else:
-            self._log_loaded("aof", "append only file", loading)
-            self.is_damaged = bool(loading.damage)
-            self.keys_loaded, self.keys_expired = loading.keys_loaded, loading.keys_expired
-            self._aof.loaded(loading)
-        self._finish(loading.position, uses_aof=not loading.is_journal)
+    def _on_aof_read(self, loading: AofLoading) -> None:
+        self._log_loaded(Source.AOF, "append only file", loading)
+        self.position, self.is_damaged = loading.position, bool(loading.damage)
+        self.keys_loaded, self.keys_expired = loading.keys_loaded, loading.keys_expired
+        self._aof.loaded(loading)
+        self._load_next()
 
-    def _log_loaded(self, source: str, in_log: str, loading: Loading | AofLoading) -> None:
-        self.sources.append(source)
+    def _on_journal_read(self, loading: AofLoading) -> None:
+        folder, log = self._folder, self.engine.log
+        has_base = is_base(self._plan.chain[0])
+        damage = Damage.NONE
+        if loading.damage:
+            log("warning", f"The journal is loaded only up to its damage: {loading.damage}")
+            self.is_damaged = True
+            damage = Damage.BASE if has_base and not loading.has_preamble else Damage.TAIL
+        if damage is not Damage.BASE:
+            self.sources.append(Source.JOURNAL.value)
+            self.position, self._aux = loading.position, loading.stream_fields
+            if has_base:
+                self._saver.count_unsaved_change()
+            log(
+                "warning",
+                f"The journal has restored the writes since the last snapshot (changes: "
+                f"{loading.changes}{', after a rewrite' if has_base else ''}), which Redis would "
+                "have lost. To drop them, send SHUTDOWN NOSAVE before the next save.",
+            )
+        self._follow_plan(folder._replace(journal=folder.journal._replace(damage=damage)))
+
+    def _log_loaded(self, source: Source, in_log: str, loading: Loading | AofLoading) -> None:
+        self.sources.append(source.value)
         elapsed_s = (self.engine.clock_ns() - loading.start_ns) / 1e9
         self.engine.log("notice", f"DB loaded from {in_log}: {elapsed_s:.3f} seconds")
 
-    def _report_damage(self, reason: str) -> None:
-        self.is_damaged = True
-        self.engine.log("warning", f"The journal is loaded only up to its damage: {reason}")
-
-    def _finish(
-        self, position: Position | None, *, uses_aof: bool = False, dataset: Dataset | None = None
-    ) -> None:
-        """Begin to write the files. ``dataset`` is the snapshot, if nothing else was loaded."""
-        config, journal = self.engine.config, self.files.journal
-        self.set_loading(None)
-        self.position = position
-        self.on_position(position)
-        if dataset is not None:
-            for job in self.on_loaded:
-                job(dataset)
-        if config.appendonly:
-            self._aof.open(anew=not uses_aof)
+    def _finish(self) -> None:
+        """Begin to write the files, now that the data is loaded. Raises AofError."""
+        for job in self.on_loaded:
+            job(self.position, self._aux, self._expired_keys)
+        if self.engine.config.appendonly:
+            self._aof.open(anew=self._plan.begins_aof)
         else:
             self._warn_of_aof()
-        self.files.start(self._label)
-        if uses_aof or not (config.save or self._journal):
-            return
-        self.files.is_beyond_snapshot = self._has_journal_writes and self._label.name != ABSENT
-        self._keep_journal()
-        if self.is_damaged:
-            journal.repair()
-        else:
-            journal.resume(self._label.name, self._journal)
-            journal.note_deletions(dataset.expired_keys if dataset is not None else ())
-        # A new AOF has its writes. A journal that does not go on would revive what is deleted next.
-        if config.appendonly or not config.journal:
-            journal.remove()
-            journal.is_ours = bool(config.save)
-
-    def _keep_journal(self) -> None:
-        """Keep a journal that is damaged, does not go on, or has another snapshot's writes."""
-        snapshot, position = self._saver.place(), self._saver.position()
-        config = self.engine.config
-        is_dropped = self._has_journal_writes and not (config.journal or config.appendonly)
-        keeps_all = self.is_damaged or is_dropped
-        names = journal_files.all_files(snapshot)
-        names = [each for each in names if keeps_all or each not in self._journal]
-        with contextlib.suppress(OSError):
-            end = position_of(snapshot.disk, names)
-            is_contained = position is not None and end is not None and position.contains(end)
-            if names and (keeps_all or not is_contained):
-                identity = f"journal {self._label.name} {end}"
-                self.kept.keep("The journal", identity, dict.fromkeys(names, snapshot.disk))
+        self.files.start(self._folder, self._plan)
+        self.files.journal.note_deletions(self._expired_keys)
+        self._aux, self._expired_keys = {}, ()
 
     def _warn_of_aof(self) -> None:
         """Log that an AOF with other data is not loaded. A crash after CONFIG SET leaves one."""
@@ -289,8 +226,7 @@ class DataLoader:
             return
         with contextlib.suppress(OSError):
             end = position_of(files.folder, files.manifest.names)
-            self.ignores_aof = end is None or not position.contains(end)
-            if self.ignores_aof:
+            if end is None or not position.contains(end):
                 self.engine.log(
                     "warning",
                     f"With appendonly no, the AOF in {files.folder.folder} is not loaded, although "

@@ -152,6 +152,10 @@ class Saver:
         """Reset the count of unsaved changes, after the data has been reloaded from the AOF."""
         self.covered = self.engine.ks.dirty
 
+    def count_unsaved_change(self) -> None:
+        """Let the save points count data that has come without a command, as one change."""
+        self.covered -= 1
+
     @property
     def now_s(self) -> int:
         """The current Unix time in seconds."""
@@ -201,6 +205,14 @@ class Saver:
         if is_saved:
             self._saved(self.engine.ks.dirty)
         return is_saved
+
+    def write_empty_file(self, fields: Mapping[str, str]) -> None:
+        """Write an RDB file without data, whatever the server has. Raises StoreError."""
+        config, file = self.engine.config, self.place()
+        by_name = {"redis-ver": self.engine.release.redis_version, "ctime": self.now_s, **fields}
+        aux = [(name.encode(), str(value).encode()) for name, value in by_name.items()]
+        chunks = write([], aux, options=Options(config.rdb_version, checksum=self.uses_checksums))
+        store(file.disk, file.name, _temporary(self.engine.host.process_id), chunks)
 
     def save_in_background(self, *, in_transaction: bool, may_wait: bool) -> str:
         """Start or schedule a background save (BGSAVE) and return the status reply. Raises Error.

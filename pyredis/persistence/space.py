@@ -13,14 +13,16 @@ if TYPE_CHECKING:
 
 FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
+type Source = Callable[[], list[tuple[Disk, list[str]]]]
+"""A function that returns groups of files that may be deleted, the least valuable first."""
+
 
 class DiskSpace:
     """Writes to a snapshot or an AOF, and deletes expendable files rather than fail."""
 
-    def __init__(self, log: LogFn) -> None:
+    def __init__(self, log: LogFn, sources: Iterable[Source] = ()) -> None:
         self._log = log
-        self.sources: list[Callable[[], list[tuple[Disk, list[str]]]]] = []
-        """Each returns groups of files that may be deleted, the least valuable first."""
+        self.sources = list(sources)
 
     def write(self, file: Output, data: bytes, later: Iterable[bytes] = ()) -> None:
         """Append ``data``. Raises OSError. This may run in a child process.

@@ -6,7 +6,7 @@ unchanged and the temporary file is removed.
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ def store(
     disk. Raises StoreError. The old file is then unchanged, unless only the final directory fsync
     failed: in that case the new file is already in place.
     """
-    _fill(disk, temporary, iter(chunks), gradual, space)
+    write_temporary(disk, temporary, chunks, gradual=gradual, space=space)
     try:
         disk.rename(temporary, name)
     except OSError as error:
@@ -53,9 +53,16 @@ def store(
         raise StoreError(f"Failed to fsync directory while saving DB: {error.strerror}") from error
 
 
-def _fill(
-    disk: Disk, temporary: str, chunks: Iterator[bytes], gradual: bool, space: DiskSpace | None
+def write_temporary(
+    disk: Disk,
+    temporary: str,
+    chunks: Iterable[bytes],
+    *,
+    gradual: bool = True,
+    space: DiskSpace | None = None,
 ) -> None:
+    """Write and fsync a file, as the first step of ``store``. Raises StoreError."""
+    chunks = iter(chunks)
     try:
         file = disk.create(temporary)
     except OSError as error:

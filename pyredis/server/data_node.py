@@ -67,6 +67,7 @@ class DataServer(Program):
         if not super()._open():
             return False
         try:
+            self._locks.choose_names(self.log)
             self._locks.follow()
         except ConfigError as error:
             self.log("warning", str(error))

@@ -18,7 +18,7 @@ from pyredis.base.printing import echo
 from pyredis.base.system import files
 from pyredis.config.config import Config, ConfigError
 from pyredis.config.kinds import Members
-from pyredis.persistence.loader import RAFT_FOLDER
+from pyredis.persistence.inspection import RAFT_FOLDER
 from pyredis.persistence.loading import LoadError
 from pyredis.persistence.store import StoreError
 from pyredis.raft.server import bootstrap

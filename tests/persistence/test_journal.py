@@ -12,7 +12,7 @@ from pyredis.server.process.disk import Directory
 from tests.support.simlog import digest, info
 from tests.support.simserver import SimServer
 
-JOURNAL = "dump.rdb.journal"
+JOURNAL = "dump.rdb.journal.rdb"
 DEFAULTS = {"appendonly": "no", "save": "3600 1"}
 
 

@@ -52,7 +52,7 @@ def test_an_aof_that_was_switched_off_yields_to_the_snapshot_and_its_journal(fir
         server("SAVE")
     server = again(server, **SAVES)
     assert (server("GET", "a"), copies(server)) == (b"no", [])
-    assert not server.disk.exists("dump.rdb.journal")
+    assert not server.disk.exists("dump.rdb.journal.rdb")
     assert again(server)("GET", "a") == b"no"
 
 

@@ -4,7 +4,7 @@ from typing import Any
 
 from tests.support.group import Group, Member
 
-RECORD = "replication-6379.json"
+RECORD = "replication-6379.json.rdb"
 RECOVERY_MS = 4500  # a reconnection, the wait for other offers, the request, and a reconnection
 LIKE_REDIS = {"startup_guard": "no"}  # Such a replica neither offers nor sends its data.
 SAVES = {"save": "3600 1"}
@@ -34,8 +34,8 @@ def crash(member: Member, loss: str = "empty") -> None:
     member.kill()
     if loss == "power":  # The machine boots, and the journal has lost its writes.
         member.boot_id += "+"
-        journal = member.disk.files()["dump.rdb.journal"]
-        member.disk.overwrite("dump.rdb.journal", journal.partition(b"*")[0])
+        journal = member.disk.files()["dump.rdb.journal.rdb"]
+        member.disk.overwrite("dump.rdb.journal.rdb", journal.partition(b"*")[0])
     if loss == "folder":
         member.disk.restore({})
     member.log.clear()

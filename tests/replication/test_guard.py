@@ -130,8 +130,8 @@ def test_a_journal_that_is_torn_in_its_first_write_is_behind_the_replica() -> No
     group, primary, _ = group_of(1, SAVES)
     digest = fill(primary)
     primary.kill()
-    journal = primary.disk.files()["dump.rdb.journal"]
-    primary.disk.overwrite("dump.rdb.journal", journal.partition(b"deleted")[0])
+    journal = primary.disk.files()["dump.rdb.journal.rdb"]
+    primary.disk.overwrite("dump.rdb.journal.rdb", journal.partition(b"deleted")[0])
     primary.boot()
     recover(group, digest)
 

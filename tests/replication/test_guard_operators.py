@@ -78,7 +78,7 @@ def test_a_return_to_a_snapshot_stands_and_the_replica_keeps_the_rest(act: str) 
         primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
     primary.kill()
     if "delete" in act:
-        primary.disk.remove("dump.rdb.journal")
+        primary.disk.remove("dump.rdb.journal.rdb")
     primary.disk.overwrite("dump.rdb", backup)
     primary.boot_id += "+" if "boot" in act else ""
     primary.boot()
@@ -195,8 +195,8 @@ def test_a_torn_journal_does_not_let_an_older_replica_undo_a_flush() -> None:
     primary.client.pipeline("FLUSHDB")
     primary.client.pipeline("SAVE", "SET torn 1")
     primary.kill()
-    journal = primary.disk.files()["dump.rdb.journal"]
-    primary.disk.overwrite("dump.rdb.journal", journal.partition(b"torn")[0])
+    journal = primary.disk.files()["dump.rdb.journal.rdb"]
+    primary.disk.overwrite("dump.rdb.journal.rdb", journal.partition(b"torn")[0])
     primary.boot()
     replica.boot()
     group.wait_for_links()

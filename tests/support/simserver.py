@@ -57,6 +57,7 @@ class SimServer:
             before(EngineClient(self.node, self.clock))
             while loader.load_slice() is not None:
                 pass
+        self.node.start()
         self.client = EngineClient(self.node, self.clock)
 
     def __call__(self, *args: Any) -> Any:

@@ -176,6 +176,13 @@ class Disk(Protocol):
         """Return a file's size in bytes. Raises FileNotFoundError if it does not exist."""
         ...
 
+    def times(self, name: str) -> tuple[int, int]:
+        """Return a file's modification time and change time, in nanoseconds. Raises OSError.
+
+        The first is that of its content. The second also follows its name, owner, mode and links.
+        """
+        ...
+
     def copy_access(self, model: str, name: str) -> None:
         """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
         ...

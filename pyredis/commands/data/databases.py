@@ -73,6 +73,8 @@ def flushall(ctx: DataContext, *mode: bytes) -> Reply | Block:
     """Deletes all keys of all databases."""
     reply = _flush(ctx, ctx.ks.dbs, mode)
     ctx.node.saver.flushed()
+    if not ctx.engine.loading:  # A replayed FLUSHALL is older than the copies that there are now.
+        ctx.node.saver.kept.clear()
     ctx.propagate(b"FLUSHALL", *mode)
     return reply
 

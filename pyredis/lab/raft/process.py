@@ -6,7 +6,7 @@ from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.nodes.server import DataProgram, SimDataNode
 from pyredis.lab.raft.keepalive import SimKeepalive
 from pyredis.lab.world.clock import SimClock
-from pyredis.persistence.loader import RAFT_FOLDER
+from pyredis.persistence.inspection import RAFT_FOLDER
 from pyredis.raft.rules import Raft
 from pyredis.raft.server.node import RaftKind, RaftNode
 from pyredis.raft.server.storage import LOG, snapshot_name

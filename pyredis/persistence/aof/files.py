@@ -130,17 +130,35 @@ class AofFiles:
             return ""
         return " ".join(["off", *ends]) if ends else ""
 
-    def check_unlisted(self) -> None:
-        """Look after commands that have no manifest, since a new AOF would overwrite them.
+    def inspect(self) -> tuple[bool, str]:
+        """Return whether there is an AOF, and why it cannot be loaded, if so. It changes no file.
 
-        A crash just before the first manifest leaves the first base and incremental file, which get
-        one now. For other files the order is unknown: raises AofError. Also raises OSError.
+        Commands without a manifest must not be overwritten by a new AOF.
         """
-        folder = self.folder
+        disk, folder = self.disk, self.folder
+        assert disk is not None
         assert folder is not None
-        if not self.manifest.empty:
-            return
-        self.make(folder)
+        if not self.manifest.empty or disk.exists(self.filename):
+            return True, ""
+        try:
+            first, unlisted = self._find_unlisted(folder)
+        except NotADirectoryError:  # Opening the AOF reports that.
+            return False, ""
+        except OSError as error:
+            return False, f"Can't examine the data in {folder.folder}: {error}"
+        if not unlisted:
+            return first is not None, ""
+        return True, (
+            f"{folder.folder} has {min(unlisted)}, but no {self.filename}{manifest.SUFFIX}. "
+            "Put the manifest back, or move that folder away to start without its data."
+        )
+
+    def _find_unlisted(self, folder: Disk) -> tuple[Manifest | None, set[str]]:
+        """Return a manifest for files that have none, or else those files. Raises OSError.
+
+        A crash just before the first manifest leaves the first base and incremental file. For other
+        files the order is unknown.
+        """
         pattern = re.escape(self.filename) + r"\.\d+\.(incr\.aof|base\.(rdb|aof))"
         found = {name for name in folder.names() if re.fullmatch(pattern, name)}
         unlisted = {name for name in found if folder.size(name)}
@@ -148,17 +166,21 @@ class AofFiles:
             first = Manifest().with_base(self.filename, suffix).with_increment(self.filename)
             base, increment = (part.name for part in first.parts)
             if found == {base, increment} and increment in unlisted:
-                try:
-                    self.store(first)
-                except ManifestError as error:
-                    raise AofError(str(error)) from error
-                return
+                return first, set()
             unlisted.discard(base)  # Without commands, it is only a copy of other data.
-        if unlisted:
-            raise AofError(
-                f"{folder.folder} has {min(unlisted)}, but no {self.filename}{manifest.SUFFIX}. "
-                "Put the manifest back, or move that folder away to start without its data."
-            )
+        return None, unlisted
+
+    def list_first_files(self) -> None:
+        """Give the first files of an AOF their manifest, if they lack it. Raises AofError."""
+        folder = self.folder
+        assert folder is not None
+        if self.manifest.empty:
+            self.make(folder)
+            try:
+                if (first := self._find_unlisted(folder)[0]) is not None:
+                    self.store(first)
+            except (OSError, ManifestError) as error:
+                raise AofError(str(error)) from error
 
     def rename(self, temporary: str, name: str, kind: str) -> None:
         """Give a temporary file its final name. ``kind`` is "base" or "incr". Raises AofError."""

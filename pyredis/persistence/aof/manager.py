@@ -132,12 +132,18 @@ class AofManager:
         """Read the manifest, even if the AOF is off: it may be enabled later. Raises AofError."""
         self.files.read()
 
+    def note_stopped(self, end: str) -> None:
+        """Note that the AOF on disk was switched off before this start, and where it ends."""
+        self.stopped_at = end
+
     def begin_loading(self, loader: DataLoader) -> AofLoading | None:
         """Start to load the AOF, or return None if there is nothing to load. Raises AofError."""
         folder = self.files.folder
         if folder is None:
             return None
         self.files.upgrade_legacy_file()
+        if self.engine.config.protect_files:
+            self.files.list_first_files()
         if self.files.manifest.empty:
             return None
         return AofLoading(loader, folder, self.files.manifest.names)

@@ -9,11 +9,15 @@ position. The others have only the offset:
 A server with a replication stream notes each batch of writes, since its replicas may have any of
 them. A server without one notes its position only when a copy of the data is made. Commands after
 the last annotation count as one further write, which is enough to rank the file above that copy.
+
+A replica's journal also notes the database, the ID and the offset of its primary's stream:
+
+    #REPL:0:9f3c11aa...:5201
 """
 
 import contextlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.position import UNWRITTEN, Position, parse
@@ -26,6 +30,8 @@ _WHOLE: Final = b"#POS:"
 _OFFSET: Final = b"#AT:"
 _LINE: Final = re.compile(rb"#POS:([\w:@]+)\r\n|#AT:(\d{1,19})\r\n")
 _LINE_MAX_BYTES: Final = 1024
+_STREAM_FIELDS: Final = ("repl-stream-db", "repl-id", "repl-offset")  # as in a snapshot
+STREAM: Final = b"#REPL:"
 
 
 class PositionNotes:
@@ -70,6 +76,19 @@ class PositionNotes:
 def annotation(position: Position) -> bytes:
     """Return the line for a whole position."""
     return b"%b%b\r\n" % (_WHOLE, str(position).encode())
+
+
+def stream_annotation(fields: Mapping[str, object]) -> bytes:
+    """Return the line for a place in a replication stream, or nothing if a field is missing."""
+    if len(fields) < len(_STREAM_FIELDS):
+        return b""
+    return STREAM + ":".join(str(fields[name]) for name in _STREAM_FIELDS).encode() + b"\r\n"
+
+
+def stream_fields(line: bytes) -> dict[bytes, bytes]:
+    """Return the fields of a line from ``stream_annotation``, as a snapshot would have them."""
+    values = line.removeprefix(STREAM).rstrip().split(b":")
+    return dict(zip(map(str.encode, _STREAM_FIELDS), values, strict=False))
 
 
 def noted(before: Position | None, data: bytes, at: int) -> Position | None:

@@ -1,7 +1,9 @@
 """The journal: the writes since the last snapshot, so that a crash of the process loses none.
 
-It uses the AOF's format, writer and loader. But it counts only together with the snapshot that it
-names, and an orderly stop removes it. So whatever an operator does to the snapshot stands.
+It is a write-ahead log in the AOF's format, and uses the AOF's writer and loader. Unlike an AOF, it
+counts only together with the one snapshot file that it continues, and an orderly stop removes it.
+So whatever an operator does to the snapshot has the same effect as in Redis.
 
-``files.py`` has the format, and ``journal.py`` the component that writes it.
+Begin with ``journal.py``, which has the states. ``files.py`` has the format, ``stamp.py`` ties the
+journal to its snapshot, and ``chain.py`` creates and deletes the files.
 """

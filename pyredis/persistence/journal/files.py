@@ -1,15 +1,18 @@
-"""The files of a journal, which lie beside the snapshot.
+"""The names and the format of a journal's files, which lie beside the snapshot.
 
-A journal is a chain of *parts*. Each names the state of the data at which it begins:
+A journal is a chain of *parts*. Each part names the state of the data at which it begins:
 
-    dump.rdb.journal      #after:A                 the writes since the snapshot A
-    dump.rdb.journal.2    #after:B  #previous:A    those since the save of B began
+    dump.rdb.journal.rdb      #after:A                 the writes since the snapshot A
+    dump.rdb.journal.2.rdb    #after:B  #previous:A    the writes since the save of B began
 
-If that save does not finish, a start loads A and both parts; otherwise B and the second part. So
-it never matters at which moment the process ends.
+If that save does not finish, a start loads A and both parts; otherwise it loads B and the second
+part. So it never matters at which moment the process ends.
 
-A journal that has grown large is rewritten in the same way, except that the state B is saved to
-``dump.rdb.journal.base``, whose AUX field ``after`` names A.
+A journal that has grown large is rewritten in the same way, except that the state B is saved as the
+journal's *base*, ``dump.rdb.journal.base.rdb``, whose AUX field ``after`` names A.
+
+The parts contain commands, but their names end in ``.rdb``. People ignore and delete Redis' data by
+that ending, and they mean these files too. Release 2.0.0 wrote the names without the ending.
 """
 
 import contextlib
@@ -25,55 +28,68 @@ if TYPE_CHECKING:
 
 AFTER: Final = "after"
 PREVIOUS: Final = "previous"
+_ENDING: Final = ".rdb"
+
+type Heads = Mapping[str, Mapping[str, str]]
+"""The names of a journal's files, the oldest first, and the fields with which each file begins."""
 
 
-def first_part(snapshot: RdbFile) -> str:
-    """Return the file name of a journal that has one part."""
-    return f"{snapshot.name}.journal"
+def part_name(snapshot: RdbFile, number: int = 1) -> str:
+    """Return the file name of the part with this number."""
+    return f"{snapshot.name}.journal{f'.{number}' if number > 1 else ''}{_ENDING}"
 
 
-def base(snapshot: RdbFile) -> str:
+def base_name(snapshot: RdbFile) -> str:
     """Return the name of the file that a rewrite writes."""
-    return f"{first_part(snapshot)}.base"
+    return f"{snapshot.name}.journal.base{_ENDING}"
 
 
-def _parts(snapshot: RdbFile) -> dict[int, str]:
-    pattern = re.compile(re.escape(first_part(snapshot)) + r"(?:\.(\d{1,9}))?")
+def stamp_name(snapshot: RdbFile) -> str:
+    """Return the file name of the stamp (``stamp.py``)."""
+    return f"{snapshot.name}.journal.stamp{_ENDING}"
+
+
+def is_base(name: str) -> bool:
+    """Return whether a file of a journal is its base."""
+    return name.removesuffix(_ENDING).endswith(".base")
+
+
+def _parts(snapshot: RdbFile) -> list[tuple[int, str]]:
+    pattern = re.compile(re.escape(snapshot.name) + r"\.journal(?:\.(\d{1,9}))?(?:\.rdb)?")
     matches = filter(None, map(pattern.fullmatch, snapshot.disk.names()))
-    return dict(sorted((int(each[1] or 1), each[0]) for each in matches))
+    return sorted((int(match[1] or 1), match[0]) for match in matches)
 
 
-def next_part(snapshot: RdbFile) -> str:
+def next_part_name(snapshot: RdbFile) -> str:
     """Return the file name for a further part. Raises OSError."""
-    last = max(_parts(snapshot), default=0)
-    return f"{first_part(snapshot)}.{last + 1}" if last else first_part(snapshot)
+    last_number = max((number for number, _ in _parts(snapshot)), default=0)
+    return part_name(snapshot, last_number + 1)
 
 
 def all_files(snapshot: RdbFile) -> list[str]:
-    """Return the names of all files of a journal, the oldest first."""
+    """Return the names of the base and the parts, the oldest first."""
     with contextlib.suppress(OSError):
-        bases = [base(snapshot)] if snapshot.disk.exists(base(snapshot)) else []
-        return [*bases, *_parts(snapshot).values()]
+        base = base_name(snapshot)
+        bases = filter(snapshot.disk.exists, (base.removesuffix(_ENDING), base))
+        return [*bases, *(name for _, name in _parts(snapshot))]
     return []
 
 
-def chain(snapshot: RdbFile, name: str) -> dict[str, Mapping[str, str]]:
-    """Return the files that continue the snapshot ``name``, in order, with their fields.
-
-    Raises OSError.
-    """
-    heads = {each: read_head(snapshot.disk, each).fields for each in all_files(snapshot)}
-    rewritten = heads.pop(base(snapshot), {})
+def chain(snapshot: RdbFile, state: str) -> Heads:
+    """Return the files that continue the snapshot whose ID is ``state``. Raises OSError."""
+    heads = {name: read_head(snapshot.disk, name).fields for name in all_files(snapshot)}
+    parts = {name: fields for name, fields in heads.items() if not is_base(name)}
+    starts = {fields[AFTER] for fields in parts.values() if AFTER in fields}
     found: dict[str, Mapping[str, str]] = {}
-    starts = {fields.get(AFTER) for fields in heads.values()}
-    if rewritten.get(AFTER) == name and rewritten[NAME] in starts:
-        found[base(snapshot)] = rewritten
-        name = rewritten[NAME]
+    for name in filter(is_base, reversed(heads)):
+        if heads[name].get(AFTER) == state and heads[name].get(NAME) in starts:
+            found[name], state = heads[name], heads[name][NAME]
+            break
     link = AFTER
-    for file, fields in heads.items():
-        if fields.get(link) == name and AFTER in fields:
-            found[file] = fields
-            name, link = fields[AFTER], PREVIOUS
+    for name, fields in parts.items():
+        if fields.get(link) == state and AFTER in fields:
+            found[name] = fields
+            state, link = fields[AFTER], PREVIOUS
     return found
 
 
@@ -82,6 +98,6 @@ def has_writes(snapshot: RdbFile, names: Sequence[str]) -> bool:
 
     A line that a power cut has torn counts, since it would swallow a command appended to it.
     """
-    if base(snapshot) in names or position_of(snapshot.disk, names) != UNWRITTEN:
+    if any(map(is_base, names)) or position_of(snapshot.disk, names) != UNWRITTEN:
         return True
-    return not all(b"".join(chunks_of(snapshot.disk, each)).endswith(b"\n") for each in names)
+    return not all(b"".join(chunks_of(snapshot.disk, name)).endswith(b"\n") for name in names)

@@ -1,415 +1,452 @@
-"""Writing the journal. It never refuses a write: after a disk error it only pauses.
+"""The journal's states, and the events that change them.
 
-The journal is *whole* while the files have every write. It stops being so if the disk fails, if
-``dir`` changes, or if the data is replaced without a snapshot. The next save makes it whole again.
-A rewrite does that at once, unless the disk has failed or the new place may be that of a backup.
+Each write is appended to the journal before its reply is sent. A save begins a new part, and
+deletes the earlier parts when it has succeeded. A *rewrite* does the same with a base in place of
+the snapshot: it shortens the journal, and leaves the operator's snapshot alone.
+
+    state       the files have        it begins                      it ends with
+    OFF         nothing               by the configuration           CONFIG SET
+    WRITING     every write           after a save or a rewrite      any of the causes below
+    REWRITING   an earlier state      when the data was replaced     a rewrite in the background
+    FAILED      an earlier state      when it has filled the disk    a rewrite that blocks clients
+    PAUSED      an earlier state      when the disk fails, or when   the next save
+                                      the files are moved or deleted
+
+These invariants hold:
+
+1. In WRITING, a start after a crash of the process finds every acknowledged write.
+2. The journal continues a snapshot file. So deleting or replacing that file resets the server.
+3. The journal never refuses a write and never replaces the snapshot, since Redis would do neither.
+4. The journal deletes no file unless its writes are in memory or in ``kept`` (``chain.py``).
 """
 
 import contextlib
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.hooks import BeforeReplyOrder
-from pyredis.persistence.aof.errors import DiskErrors
-from pyredis.persistence.aof.feed import AofFeed
 from pyredis.persistence.aof.rewriter import growth_past_limit
-from pyredis.persistence.journal import files
+from pyredis.persistence.journal import files, stamp
+from pyredis.persistence.journal.chain import Chain
+from pyredis.persistence.journal.feed import JournalFeed
 from pyredis.persistence.kept import remove_all
-from pyredis.persistence.labels import NAME, as_annotations, label_of, position_of
-from pyredis.persistence.position import UNWRITTEN
-from pyredis.persistence.store import StoreError, store
+from pyredis.persistence.labels import ABSENT, NAME, label_of
+from pyredis.persistence.space import DiskSpace
+from pyredis.persistence.store import StoreError, store, write_temporary
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import ChildEnd, Disk, Output, Report
-    from pyredis.persistence.saver import RdbFile, Saver
+    from pyredis.base.interfaces.system import ChildEnd, Disk, Report
+    from pyredis.persistence.saver import Saver
 
 CHILD_TITLE: Final = "redis-journal-rewrite"
+CHECK_INTERVAL_MS: Final = 1000
 
 
-class _Feed(AofFeed):
-    """The AOF's writer, except that a disk error is only noted."""
+class State(Enum):
+    """See the module's table."""
 
-    error: OSError | None = None
+    OFF = auto()
+    WRITING = auto()
+    REWRITING = auto()
+    FAILED = auto()
+    PAUSED = auto()
 
-    def _write_failed(self, file: Output, data: bytes, error: OSError) -> None:
-        with contextlib.suppress(OSError):  # A start would take a partial command for damage.
-            file.truncate(self.progress.written_size)
-        self.error = error
 
-    def _sync_failed(self, error: OSError, *, in_background: bool) -> None:
-        self.error = error
+_STATUS: Final = {
+    State.OFF: "off",
+    State.WRITING: "on",
+    State.REWRITING: "rewriting",
+    State.FAILED: "rewriting",
+    State.PAUSED: "paused",
+}
 
 
 class Journal:
-    """The journal of one server. It does nothing before ``start``."""
+    """The journal of one server. It is OFF until ``start``."""
 
-    def __init__(self, saver: Saver, further_fields: Callable[[], dict[str, str]]) -> None:
-        """``further_fields`` returns what each new file has to note besides its own fields."""
-        engine = self._engine = saver.engine
+    _chain: Chain
+
+    def __init__(
+        self, saver: Saver, notes: Callable[[], dict[str, str]], on_change: Callable[[], None]
+    ) -> None:
+        """``notes`` returns further fields for each new file; ``on_change`` follows the state."""
+        self._engine = saver.engine
         self._saver = saver
-        self._further_fields = further_fields
-        self.feed = _Feed(engine, saver.child, DiskErrors(engine, lambda: None))
-        self.on_change: list[Callable[[], None]] = []  # called when ``is_whole`` has changed
-        self.is_whole = False
-        self.is_ours = False  # the data includes that of the files, so they may be deleted
-        self.began_with_aof = False  # otherwise the next start may not load the AOF
-        self._snapshot: RdbFile | None = None
+        self._notes = notes
+        self._on_change = on_change
+        self.feed = JournalFeed(saver.engine, saver.child)
+        self.state = State.OFF
+        self._stamp = stamp.Stamp(ABSENT, 0, 0)  # of the snapshot that the journal continues
         self._first_path = ""  # of the snapshot at the start
-        self._parts: dict[str, str] = {}  # the chain that is being written, by the state it follows
-        self._awaits_save = False  # no rewrite may make it whole
-        self._base_bytes = 0
-        self._closed_bytes = 0  # of the base and of all parts but the last
+        self._is_left_to_aof = False  # An AOF has had every write since the start.
+        self._next_check_ms = 0
 
     @property
     def status(self) -> str:
-        """The journal's state in INFO."""
-        if self.is_whole:
-            return "on"
-        if not self._is_wanted:
-            return "off"
-        return "paused" if self._awaits_save else "rewriting"
-
-    @property
-    def _is_wanted(self) -> bool:
-        config = self._engine.config
-        is_needed = bool(self._parts) or not (self.began_with_aof and config.appendonly)
-        return self._snapshot is not None and config.journal and bool(config.save) and is_needed
+        """The state as INFO shows it."""
+        return _STATUS[self.state]
 
     def new_name(self) -> str:
-        """Return a name for the present state of the data."""
+        """Return an ID for the present state of the data."""
         return self._engine.random_bytes(16).hex()
 
-    # The start and the end
+    # Changes of state
 
-    def start(self, snapshot: RdbFile) -> None:
-        """Follow the configuration from now on. The data has been loaded."""
-        self._snapshot, self.began_with_aof = snapshot, self._engine.config.appendonly
-        self._first_path = snapshot.path
-        subscribe = self._engine.config.subscribe
-        subscribe(("journal", "save"), self._apply_settings)
-        subscribe(("dir", "dbfilename"), self._move)
-        self._engine.cron_jobs.append(self._cron)
+    def _enter(self, state: State) -> None:
+        if state is not self.state:
+            self.state = state
+            self._on_change()
 
-    def resume(self, name: str, chain: Mapping[str, Mapping[str, str]]) -> None:
-        """Go on after the snapshot ``name`` and these files of the journal, which were loaded."""
-        assert self._snapshot is not None
-        disk = self._snapshot.disk
-        self.is_ours = True
-        self._awaits_save = False
-        # Adding a part syncs the directory anyway, and a slow disk should be asked only once.
-        self._delete_all_but(chain, syncs=bool(chain) or not self._is_wanted)
-        if not self._is_wanted:
-            return
-        with self._pausing_on_error():
-            if chain:
-                parts = (each for each in chain if each != files.base(self._snapshot))
-                self._parts = {chain[each][files.AFTER]: each for each in parts}
-                file = disk.append(list(chain)[-1])
-                self._append_to(file)
-                file.sync()  # The last process may have ended before its last fsync.
-            else:
-                self._add_part(name)
-            self._measure()
-            self._set_whole(is_whole=True)
-
-    def restart(self, name: str) -> None:
-        """Begin again after the snapshot ``name``, which has replaced the data."""
-        self._follow_folder()
-        if self._snapshot is not None and (self._engine.config.save or self.is_ours):
-            self.resume(name, {})
-
-    def repair(self) -> None:
-        """Replace a damaged journal with a rewritten one, while no client is served yet."""
-        self.is_ours = True
-        if fields := self._begin_rewrite():
-            is_written = self._write_base(fields, self._engine.host.process_id, lambda keys: None)
-            self.on_save_end(fields[NAME], ok=is_written, is_rewrite=True)
-
-    def note_deletions(self, keys: Iterable[tuple[int, bytes]]) -> None:
-        """Add the deletion of keys that a load has skipped, since a replay would not skip them."""
-        if self._parts:
-            for db_index, key in keys:
-                self.feed.take(db_index, encode_command((b"DEL", key)))
-            self.flush()
-
-    def remove(self) -> None:
-        """Stop writing, and delete the files."""
-        self.close()
-        if self._snapshot is not None and self.is_ours:
-            self._delete_all_but(())
-
-    def _delete_all_but(self, needed: Container[str], *, syncs: bool = True) -> None:
-        """Delete files durably. One that came back could continue an older snapshot again."""
-        assert self._snapshot is not None
-        if names := [each for each in files.all_files(self._snapshot) if each not in needed]:
-            remove_all(self._snapshot.disk, names)
-            if syncs:
-                with contextlib.suppress(OSError):
-                    self._snapshot.disk.sync_directory()
-
-    def finish(self, *, removes: bool) -> None:
-        """End the journal, because the process exits."""
-        self.on_change.clear()
-        self.sync()
-        if removes:
-            self._follow_folder()
-            self.remove()
-        self.close()
-        self._snapshot = None
-
-    def close(self) -> None:
-        """Stop writing. The files stay, as an earlier state of the data."""
+    def _stop(self, state: State) -> None:
+        """Stop appending, and enter ``state``. The files stay, as an earlier state of the data."""
         self._saver.child.stop_spare()
-        self._parts = {}
-        self.feed.drop()
+        self._chain.close()
         self._subscribe(wanted=False)
-        self._set_whole(is_whole=False)
+        self._enter(State.OFF if self.state is State.OFF else state)
+
+    def _protect(self, snapshot_stamp: stamp.Stamp) -> None:
+        """Enter WRITING, because the files have every write again. Raises OSError."""
+        if self.state is not State.WRITING or snapshot_stamp != self._stamp:
+            stamp.write(self._chain.snapshot, snapshot_stamp)
+        self._stamp = snapshot_stamp
+        self._chain.measure()
+        self._subscribe(wanted=True)
+        self._enter(State.WRITING)
 
     def pause(self, reason: str) -> None:
         """Stop writing until the next save."""
-        if self._is_wanted and not self._awaits_save:
+        if self.state not in (State.OFF, State.PAUSED):
             self._engine.log(
                 "warning",
                 f"The journal pauses until the next save, so a crash can lose writes: {reason}",
             )
-        self._awaits_save = True
-        self.close()
+        if self.state is not State.OFF:
+            self._stop(State.PAUSED)
+
+    def on_data_replaced(self) -> None:
+        """Begin again with a rewrite, because the parts no longer lead to the data in memory."""
+        if self.state is not State.OFF:
+            self._stop(self._state_on_resuming() if self.state is State.PAUSED else State.REWRITING)
+
+    def _state_on_resuming(self) -> State:
+        """Return REWRITING, unless the snapshot has a new path, which may be that of a backup."""
+        return State.REWRITING if self._chain.snapshot.path == self._first_path else State.PAUSED
+
+    def _on_disk_error(self, error: OSError) -> None:
+        reason = error.strerror or str(error)
+        # A rewrite frees space only if the parts are larger than the data that they began with.
+        if self.state is State.WRITING and self._chain.size > 2 * self._chain.base_bytes:
+            self._engine.log("warning", f"The journal is rewritten after a disk error: {reason}")
+            self._stop(State.FAILED)
+        else:
+            self.pause(reason)
+
+    @contextlib.contextmanager
+    def _handling_disk_errors(self) -> Iterator[None]:
+        try:
+            yield
+            self.feed.raise_error()
+        except OSError as error:
+            self._on_disk_error(error)
+
+    # The configuration
 
     def _apply_settings(self) -> None:
         config = self._engine.config
-        if not config.save or (self._parts and not config.journal):
-            self.remove()
-            self.is_ours = False
+        self._is_left_to_aof = self._is_left_to_aof and config.appendonly
+        is_wanted = config.journal and config.save and not self._is_left_to_aof
+        if is_wanted and self.state is State.OFF:
+            self._enter(self._state_on_resuming())
+        elif not is_wanted and self.state is not State.OFF:
+            self._stop(State.OFF)
+            self._chain.delete()
 
     def _move(self) -> None:
-        """Apply CONFIG SET dir or dbfilename. The old files stay, unless they have no writes."""
-        old, new = self._snapshot, self._saver.place()
-        if old is None or old.path == new.path:
+        """Apply CONFIG SET dir or dbfilename."""
+        old, new = self._chain, self._saver.place()
+        if old.snapshot.path == new.path:
             return
         self.sync()
-        is_blank = self.is_whole and not self._saver.changes
-        is_back = new.path == self._first_path
-        if is_back:
-            self.close()
+        has_writes = self.state is not State.WRITING or self._saver.changes
+        if new.path == self._first_path:
+            self._stop(State.REWRITING)
         else:
             self.pause("the snapshot has another path now")
-        if is_blank:
-            self.remove()
-        self._snapshot, self.is_ours = new, False
-        self._awaits_save = not is_back
+        self._chain = Chain(new, self.feed)
+        # The old files will miss later deletions, so a start must not replay them, but keep them.
+        with contextlib.suppress(OSError):
+            if has_writes and old.owned_files():
+                stamp.invalidate(old.snapshot)
+                return
+        old.delete()
 
     def _follow_folder(self) -> None:
-        """Notice that the folder has been renamed, or that a link leads elsewhere now."""
-        if self._snapshot is not None and (new := self._saver.place()).path != self._snapshot.path:
-            if not all(map(new.disk.exists, self._parts.values())):
-                self.close()
-                self.is_ours = False
-            self._snapshot = new
+        """Notice that the folder has been renamed or deleted, or that a link leads elsewhere."""
+        new = self._saver.place()
+        if new.path != self._chain.snapshot.path and not self._chain.follow(new):
+            self.pause("its files are no longer at the snapshot's path")
+            self._chain = Chain(new, self.feed)
 
-    # Writing
+    # The start and the end
 
-    def flush(self) -> None:
-        """Write the commands so far. Called before their replies are sent."""
-        feed = self.feed
-        if feed.buffer:
-            feed.flush()
-            if feed.error is not None:
-                self._check()
+    def start(self, loaded: Iterable[str]) -> None:
+        """Follow the configuration from now on. The files ``loaded`` are in memory, or kept."""
+        engine = self._engine
+        self._chain = Chain(self._saver.place(), self.feed)
+        self._chain.own(loaded)
+        self._first_path = self._chain.snapshot.path
+        self._is_left_to_aof = engine.config.appendonly
+        self._apply_settings()
+        engine.config.subscribe(("journal", "save", "appendonly"), self._apply_settings)
+        engine.config.subscribe(("dir", "dbfilename"), self._move)
+        engine.cron_jobs.append(self._cron)
 
-    def _cron(self) -> None:
-        self.feed.flush()
-        self._check()
+    def resume(self, state: str, heads: files.Heads) -> None:
+        """Go on after the snapshot ``state`` and the files ``heads``, which have all the data."""
+        self._follow_folder()
+        chain = self._chain
+        if self.state is State.OFF:
+            chain.delete()
+            return
+        chain.delete_all_but(heads)
+        if others := [name for name in files.all_files(chain.snapshot) if name not in heads]:
+            self.pause(f"{others[0]} has other data, and can be neither kept nor deleted")
+            return
+        with self._handling_disk_errors():
+            if heads:
+                chain.reopen(heads)
+            else:
+                chain.add_part(state, self._notes())
+            self._protect(stamp.take(chain.snapshot, state))
 
-    def note_position(self) -> None:
-        """Write the exact position, because the data is being copied."""
-        self.feed.note_position()
-        self._check()
+    def note_deletions(self, keys: Iterable[tuple[int, bytes]]) -> None:
+        """Add the deletion of keys that a load has skipped, since a replay would not skip them."""
+        if self._chain.parts:
+            for db_index, key in keys:
+                self.feed.take(db_index, encode_command((b"DEL", key)))
+            self.flush()
 
-    def sync(self) -> None:
-        """Make all writes so far durable, or pause."""
-        with self._pausing_on_error():
-            self.note_position()
-            self.feed.flush_and_sync()
+    def finish(self, *, removes: bool) -> None:
+        """End the journal, because the process exits."""
+        self.sync()
+        self._follow_folder()
+        self._stop(State.OFF)
+        if removes:
+            self._chain.delete()
 
-    def _check(self) -> None:
-        if (error := self.feed.error) is not None:
-            self.feed.error = None
-            self.pause(error.strerror or str(error))
+    # Files of other runs
 
-    @contextlib.contextmanager
-    def _pausing_on_error(self) -> Iterator[None]:
-        try:
-            yield
-        except OSError as error:
-            self.feed.error = error
-        self._check()
+    def foreign_files(self) -> list[str]:
+        """Return the files beside the snapshot whose writes this server has not loaded or kept."""
+        self._follow_folder()
+        return self._chain.foreign_files()
 
-    def _append_to(self, file: Output) -> None:
-        self.feed.switch(file)
-        self._subscribe(wanted=True)
+    def take_over(self, names: Iterable[str]) -> None:
+        """Allow foreign files to be deleted, because their writes are safe elsewhere."""
+        self._chain.own(names)
+
+    def expendable(self) -> list[tuple[Disk, list[str]]]:
+        """Return the files that give way on a full disk. An open one would free no space."""
+        chain = self._chain
+        open_part = next(reversed(chain.parts.values()), "")
+        return [(chain.snapshot.disk, [name for name in chain.owned_files() if name != open_part])]
+
+    # Appending
 
     def _subscribe(self, *, wanted: bool) -> None:
         self._engine.set_feed(self.feed, wanted=wanted)
         self._engine.before_reply.set(BeforeReplyOrder.AOF, self.flush, wanted=wanted)
 
-    def _set_whole(self, *, is_whole: bool) -> None:
-        if is_whole != self.is_whole:
-            self.is_whole = is_whole
-            for job in self.on_change:
-                job()
+    def flush(self) -> None:
+        """Write the commands so far. The engine calls this before it sends their replies."""
+        feed = self.feed
+        if feed.buffer:
+            feed.flush()
+            if feed.error is not None:
+                self._on_disk_error(feed.error)
 
-    # Parts
+    def note_position(self) -> None:
+        """Write the exact position, because the data is being copied."""
+        with self._handling_disk_errors():
+            self.feed.note_position()
 
-    def begin_part(self, name: str) -> None:
-        """Continue in a new file. ``name`` stands for the present state of the data."""
+    def sync(self) -> None:
+        """Make all writes so far durable."""
+        self.note_position()
+        with self._handling_disk_errors():
+            self.feed.flush_and_sync()
+
+    def _cron(self) -> None:
+        self.feed.flush()
+        if self.feed.error is not None:
+            self._on_disk_error(self.feed.error)
+        if self._engine.monotonic_ms >= self._next_check_ms:
+            self._next_check_ms = self._engine.monotonic_ms + CHECK_INTERVAL_MS
+            self._check_files()
+
+    def _check_files(self) -> None:
+        """Pause if somebody has deleted or replaced a file. Saving would undo their reset."""
+        if self.state is not State.WRITING or self._saver.running or self._saver.child.has_spare:
+            return  # A child process renames files, and on a full disk it deletes some.
         self._follow_folder()
-        if self._is_wanted:
+        with self._handling_disk_errors():
+            chain = self._chain
+            if self.state is not State.WRITING:
+                return
+            if not chain.is_in_place():
+                self.pause("somebody has deleted or replaced one of its files, or the snapshot")
+                return
+            found = stamp.take(chain.snapshot, self._stamp.state)
+            if found == self._stamp:
+                return
+            if found.modified_ns == self._stamp.modified_ns:
+                self._protect(found)  # A new owner or a hard link must not look like a restore.
+            elif (state := label_of(*chain.snapshot).name) in list(chain.parts)[1:]:
+                self.on_save_end(state, ok=True)  # A save was cancelled after it had finished.
+            else:
+                self.pause("somebody has replaced the snapshot")
+
+    # Saves
+
+    def begin_part(self, state: str) -> None:
+        """Continue in a new file. ``state`` is an ID for the present state of the data."""
+        self._follow_folder()
+        if self.state is not State.OFF:
             self.sync()  # A power cut must not leave a gap between two parts.
-            with self._pausing_on_error():
-                self._add_part(name)
-                self._measure()
+            with self._handling_disk_errors():
+                self._chain.add_part(state, self._notes())
+                self._chain.measure()
+                self._subscribe(wanted=True)
 
-    def _add_part(self, name: str) -> None:
-        """Create the next part, and append to it. Raises OSError."""
-        assert self._snapshot is not None
-        disk, part = self._snapshot.disk, files.next_part(self._snapshot)
-        fields = {files.AFTER: name} | self._further_fields()
-        if self._parts:
-            fields[files.PREVIOUS] = next(reversed(self._parts))
-        file = disk.create(part)
-        try:
-            disk.copy_access(self._snapshot.name, part)
-            file.write(as_annotations(fields))
-            disk.sync_directory()
-        except OSError:
-            remove_all(disk, [part])
-            file.close()
-            raise
-        self._parts[name] = part
-        self._append_to(file)
-        self.feed.progress.synced_size = 0  # The next fsync covers the first lines.
+    def on_save_end(self, state: str, *, ok: bool) -> None:
+        """Delete what the snapshot ``state`` has made needless, or go on without that snapshot."""
+        chain = self._chain
+        if ok and state in chain.parts:
+            with self._handling_disk_errors():
+                chain.cut_before(state)
+                self._protect(stamp.take(chain.snapshot, state))
+        elif ok:  # The journal is off, or has stopped since the save began.
+            self._stop(State.REWRITING)
+            chain.delete()
+        elif state in chain.parts and self._has_all_writes():
+            with self._handling_disk_errors():
+                chain.drop_part_if_unused(state)
+        elif state in chain.parts:
+            self._give_up("the save has failed")
 
-    def _measure(self) -> None:
-        """Note the sizes that decide on a rewrite. Raises OSError."""
-        assert self._snapshot is not None
-        disk, name = self._snapshot
-        sizes = {each: disk.size(each) for each in files.all_files(self._snapshot)}
-        saved_bytes = disk.size(name) if disk.exists(name) else 0
-        self._base_bytes = sizes.pop(files.base(self._snapshot), saved_bytes)
-        self._closed_bytes = (
-            self._base_bytes + sum(sizes.values()) - self.feed.progress.written_size
+    def _has_all_writes(self) -> bool:
+        """Return whether the earlier parts still exist. A save on a full disk may delete them."""
+        chain = self._chain
+        return self.state is State.WRITING and all(
+            map(chain.snapshot.disk.exists, chain.parts.values())
         )
 
-    def on_save_end(self, name: str, *, ok: bool, is_rewrite: bool = False) -> None:
-        """Delete what the saved state ``name`` has made needless, or go on without that state."""
-        snapshot = self._snapshot
-        if snapshot is None or not (self._engine.config.save or self.is_ours):
-            return
-        if not ok:
-            self._on_save_failed(snapshot, name, is_rewrite=is_rewrite)
-            return
-        self._awaits_save = False
-        self.is_ours = True
-        if is_rewrite:
-            self.sync()  # A base counts only with the part that names it.
-            if name not in self._parts:
-                return
-        if name not in self._parts:  # It has paused since the save began, or is off.
-            self.remove()
-            return
-        states = list(self._parts)
-        self._parts = {each: self._parts[each] for each in states[states.index(name) :]}
-        self._delete_all_but({*self._parts.values(), files.base(snapshot) if is_rewrite else ""})
-        with self._pausing_on_error():
-            if self._parts[name] != (first := files.first_part(snapshot)):
-                snapshot.disk.rename(self._parts[name], first)
-                self._parts[name] = first
-            self._measure()
-            self._set_whole(is_whole=True)
+    def _give_up(self, reason: str) -> None:
+        """Pause, and delete the open parts, since the state before them is not on the disk."""
+        chain, parts = self._chain, list(self._chain.parts.values())
+        self.pause(reason)
+        chain.delete_all_but(set(chain.owned_files()).difference(parts))
 
-    def _on_save_failed(self, snapshot: RdbFile, name: str, *, is_rewrite: bool) -> None:
-        parts = list(self._parts.values())
-        if name in self._parts and not (self.is_whole and snapshot.disk.exists(parts[0])):
-            self.pause("the save has failed")
-            remove_all(snapshot.disk, parts)  # The state before them is not on the disk.
-        elif not is_rewrite and parts[1:] and self._parts.get(name) == parts[-1]:
-            with self._pausing_on_error():
-                self._drop_part_if_unused(snapshot, name)
-
-    def _drop_part_if_unused(self, snapshot: RdbFile, name: str) -> None:
-        """Undo ``begin_part``, since a failing save is repeated again and again. Raises OSError."""
-        part = self._parts[name]
-        is_saved = snapshot.disk.exists(snapshot.name) and label_of(*snapshot).name == name
-        has_writes = self.feed.buffer or position_of(snapshot.disk, [part]) != UNWRITTEN
-        if not (is_saved or has_writes):
-            del self._parts[name]
-            self._append_to(snapshot.disk.append(list(self._parts.values())[-1]))
-            self._delete_all_but({*self._parts.values(), files.base(snapshot)})
-            self._measure()
-
-    def expendable(self) -> list[tuple[Disk, list[str]]]:
-        """Return the files that give way on a full disk. An open one would free no space."""
-        if self._snapshot is None or not self.is_ours:
-            return []
-        last = next(reversed(self._parts.values()), "")
-        names = [each for each in files.all_files(self._snapshot) if each != last]
-        return [(self._snapshot.disk, names)]
-
-    # Rewriting
+    # Rewrites
 
     def is_rewrite_due(self) -> bool:
-        """Return whether the journal has grown as an AOF that is rewritten, or is not whole."""
-        if not self._is_wanted or self._awaits_save or self._saver.child.has_spare:
+        """Return whether the journal lacks writes, or has grown as an AOF that is rewritten."""
+        if self.state in (State.OFF, State.PAUSED) or self._saver.child.has_spare:
             return False
-        size = self._closed_bytes + self.feed.progress.written_size
-        config = self._engine.config
-        return not self.is_whole or growth_past_limit(config, size, self._base_bytes) is not None
+        growth = growth_past_limit(self._engine.config, self._chain.size, self._chain.base_bytes)
+        return self.state is not State.WRITING or growth is not None
 
-    def rewrite(self) -> None:
+    def rewrite_in_background(self) -> None:
         """Save the present state as the journal's base, in a child that yields to any other."""
-        if not (fields := self._begin_rewrite()):
+        if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
+        state, chain = self.new_name(), self._chain
+        self.begin_part(state)
+        if state not in chain.parts:
+            return
+        disk, base = chain.snapshot.disk, files.base_name(chain.snapshot)
+        fields = self._base_fields(snapshot_stamp, state)
 
         def job(process_id: int, report: Report) -> bool:
-            return self._write_base(fields, process_id, report)
+            chunks = self._saver.chunks(report, copy=self._saver.child.copy, fields=fields)
+            try:
+                store(disk, base, _temporary(process_id), chunks)
+            except StoreError as error:
+                self._engine.log("warning", f"The journal cannot be rewritten: {error}")
+                return False
+            return True
 
         def on_end(end: ChildEnd) -> None:
-            assert self._snapshot is not None
-            remove_all(self._snapshot.disk, [_temporary(child_id)])
-            if not end.was_killed:
-                self._awaits_save = not end.succeeded
-                self.on_save_end(fields[NAME], ok=end.succeeded, is_rewrite=True)
+            remove_all(disk, [_temporary(child_id)])
+            chain.own(filter(disk.exists, [base]))
+            if end.was_killed:
+                return
+            if end.succeeded:
+                self._on_base_written(snapshot_stamp, state)
+            else:
+                self._on_rewrite_failed("its rewrite has failed")
 
         try:
             child_id = self._saver.child.start_spare(CHILD_TITLE, job, on_end)
-        except OSError:
-            self.on_save_end(fields[NAME], ok=False)
-            self._awaits_save = True
+        except OSError as error:
+            self._on_rewrite_failed(f"its rewrite cannot start: {error.strerror}")
 
-    def _begin_rewrite(self) -> dict[str, str]:
-        """Begin a part, and return the fields of the base that it will follow; none on failure."""
-        name, fields = self.new_name(), {}
-        with self._pausing_on_error():
-            snapshot = self._saver.place()
-            fields = {files.AFTER: label_of(*snapshot).name, NAME: name}
-            if self.is_whole and not files.chain(snapshot, fields[files.AFTER]):
-                self.pause("somebody has replaced the snapshot")  # A base would override that one.
-            else:
-                self.begin_part(name)
-        return fields | self._further_fields() if name in self._parts else {}
+    def rewrite_now(self) -> None:
+        """Replace a failed or damaged journal by a base, while clients wait.
 
-    def _write_base(self, fields: Mapping[str, str], process_id: int, report: Report) -> bool:
-        assert self._snapshot is not None
-        disk, base = self._snapshot.disk, files.base(self._snapshot)
-        chunks = self._saver.chunks(report, copy=self._saver.child.copy, fields=fields)
+        On a full disk, their writes would have no part to go to. The old files give way to the base
+        only if it then fits.
+        """
+        if (snapshot_stamp := self._stamp_for_rewrite()) is None:
+            return
+        state, chain = self.new_name(), self._chain
+        disk, temporary = chain.snapshot.disk, _temporary(self._engine.host.process_id)
+        fields = self._base_fields(snapshot_stamp, state)
+        space = DiskSpace(self._engine.log, [self.expendable])
         try:
-            store(disk, base, _temporary(process_id), chunks)
-        except StoreError as error:
-            self._engine.log("warning", f"The journal cannot be rewritten: {error}")
-            return False
-        disk.copy_access(self._snapshot.name, base)
-        return True
+            chunks = self._saver.chunks(lambda keys: None, fields=fields)
+            write_temporary(disk, temporary, chunks, space=space)
+            chain.add_part(state, self._notes(), space.write)
+            self.feed.flush_and_sync()  # A base counts only with the part that names it.
+            disk.rename(temporary, files.base_name(chain.snapshot))
+            disk.sync_directory()
+        except (OSError, StoreError) as error:
+            remove_all(disk, [temporary])
+            self._give_up(f"it cannot be rewritten: {error}")
+        else:
+            self._on_base_written(snapshot_stamp, state)
+
+    def _stamp_for_rewrite(self) -> stamp.Stamp | None:
+        """Return the stamp of the snapshot that a base will continue, or pause and return None."""
+        self._check_files()  # Otherwise the base would override a restored snapshot.
+        if foreign := self.foreign_files():
+            self.pause(f"{foreign[0]} has other data, and cannot be kept")
+        elif self.state is State.WRITING:
+            return self._stamp
+        elif self.state is not State.PAUSED:
+            with self._handling_disk_errors():
+                return stamp.take(self._chain.snapshot, label_of(*self._chain.snapshot).name)
+        return None
+
+    def _base_fields(self, snapshot_stamp: stamp.Stamp, state: str) -> Mapping[str, str]:
+        return {files.AFTER: snapshot_stamp.state, NAME: state} | self._notes()
+
+    def _on_base_written(self, snapshot_stamp: stamp.Stamp, state: str) -> None:
+        chain, base = self._chain, files.base_name(self._chain.snapshot)
+        chain.snapshot.disk.copy_access(chain.snapshot.name, base)
+        self.sync()  # A base counts only with the part that names it.
+        if state in chain.parts:
+            with self._handling_disk_errors():
+                chain.cut_before(state, base)
+                self._protect(snapshot_stamp)
+
+    def _on_rewrite_failed(self, reason: str) -> None:
+        if self.state is State.WRITING:
+            self._chain.postpone_rewrite()  # The parts still have every write.
+        else:
+            self._give_up(reason)
 
 
 def _temporary(process_id: int) -> str:

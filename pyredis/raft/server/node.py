@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 from pyredis.node.context import DataContext
 from pyredis.node.info import Section, lines_of
 from pyredis.node.node import DataNode
-from pyredis.persistence.loader import RAFT_FOLDER, DataLoader
+from pyredis.persistence.inspection import RAFT_FOLDER
+from pyredis.persistence.loader import DataLoader
 from pyredis.persistence.saver import Saver
 from pyredis.protocol.resp import Error
 from pyredis.raft import rules

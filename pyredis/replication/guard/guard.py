@@ -8,7 +8,7 @@ from pyredis.persistence.position import UNWRITTEN
 from pyredis.protocol.resp import NO_REPLY, Error, Reply
 from pyredis.replication.guard import machine
 from pyredis.replication.guard.machine import SERVING, WAIT_MS, State
-from pyredis.replication.guard.offers import offer_of, stated_position
+from pyredis.replication.guard.offers import offer_of
 from pyredis.replication.guard.record import Record
 from pyredis.replication.guard.recorder import Recorder
 from pyredis.replication.guard.take_back import TakeBack
@@ -24,8 +24,7 @@ if TYPE_CHECKING:
 _IN_INFO: Final = {
     State.WAITING: "waiting",
     State.COPYING: "copying",
-    State.HOLDING: "holding",
-    State.DOUBTING: "holding",  # upon which Sentinel's ``best-copy`` promotes the replica
+    State.HOLDING: "holding",  # upon which Sentinel's ``best-copy`` promotes the replica
 }
 EXPLANATIONS: Final[dict[str, str]] = {
     "waiting": f"waits up to {WAIT_MS // 1000} s for replicas that may have newer data",
@@ -53,6 +52,7 @@ class StartupGuard:
         self._unanswered: dict[str, AttachedReplica] = {}  # by name
         self._loaded = UNWRITTEN  # the position of the files, or of the last copy
         self._seen_writes = 0  # ``_writes`` at that time
+        self._former_primary = ""  # see ``open_incomplete``
         self._has_warned = False  # that persistence is off
 
     # The start
@@ -65,34 +65,25 @@ class StartupGuard:
         engine.cron_jobs.append(self._cron)
         engine.on_flush.append(self.close)
         engine.config.subscribe(("startup-guard",), self._apply_setting)
-        has_files = self._loaded != UNWRITTEN or self._loader.ignores_aof
         if engine.role == "master" and recorder.are_files_incomplete():
             self.open_incomplete()
-        elif engine.role == "master" and recorder.before is None and not has_files:
-            self._new_machine().open_new(engine.monotonic_ms)
-            self._apply_setting()
         recorder.update()
 
     def open_incomplete(self, former_primary: str = "") -> None:
         """Open the guard of a primary that knows that its files may lack writes.
 
-        If a full disk has kept it from recording its promotion, the record names no replicas. It
-        then waits for ``former_primary``, which has become one.
+        If a full disk has kept it from recording its promotion, the record has neither replicas nor
+        a history. It then waits for ``former_primary``, which has become a replica, and trusts it.
         """
         engine, recorder = self._engine, self.recorder
         if not (engine.config.startup_guard and self._replication.hooks.owns_data()):
             return
-        recorder.lacks_data = True
-        recorder.awaited = (recorder.before or Record()).replicas or former_primary
-        self._new_machine().open_incomplete(engine.monotonic_ms, set(recorder.awaited.split()))
+        self._former_primary, self._seen_writes = former_primary, self._writes
+        self._machine = machine.Guard(engine.config.repl_timeout * 1000)
+        self._machine.open(engine.monotonic_ms, recorder.on_loss(former_primary))
         self._on_state_change()
         if self.state:
             engine.log("warning", f"After this restart, startup-guard {EXPLANATIONS[self.state]}.")
-
-    def _new_machine(self) -> machine.Guard:
-        self._seen_writes = self._writes
-        self._machine = machine.Guard(self._engine.config.repl_timeout * 1000)
-        return self._machine
 
     def close(self) -> None:
         """End the guard, because somebody has decided what this server's data is."""
@@ -138,8 +129,7 @@ class StartupGuard:
         for action in actions:
             replica = self._unanswered.pop(action.replica)
             if isinstance(action, machine.Copy):
-                has_writes = self._machine.has_writes
-                self.take_back.begin(replica, action.offer.position, undoes_writes=has_writes)
+                self.take_back.begin(replica, action.offer.position)
             elif isinstance(action, machine.Refuse):
                 replica.answer_later(self._engine, b"-%b" % self._refusal("NOMASTERLINK").text)
             else:
@@ -151,29 +141,23 @@ class StartupGuard:
         if state is not State.COPYING:
             self.take_back.stop()
         if state in SERVING:
-            recorder.awaited = ""
+            recorder.on_wait_ended()
         if state is State.CLOSED:
-            recorder.lacks_data = False
-        # A server without a group pays for no gate: its count of changes shows its writes.
-        needs_gate = state not in SERVING or (state is State.WATCHING and recorder.is_member)
-        engine.set_gate(GateOrder.GUARD, self._admit, wanted=needs_gate)
+            recorder.on_loss_settled()
+        engine.set_gate(GateOrder.GUARD, self._admit, wanted=state is not State.CLOSED)
         if state is not State.COPYING:  # A command that has waited so far gets the copied data.
-            engine.unblocker.pause_lifted = True
+            engine.unblocker.retry_postponed()
         recorder.update()
 
     def _on_taken_back(self) -> None:
         engine = self._engine
-        has_writes = self._machine.has_writes
-        # WAIT must not confirm a discarded write, nor BLPOP wait for a list that is back.
         for session in list(engine.sessions.values()):
-            is_blocked = session.blocked is not None and not session.postponed
-            if not session.trusted and (has_writes or is_blocked):
+            # BLPOP must not go on waiting for a list that is back.
+            if session.blocked is not None and not (session.postponed or session.trusted):
                 engine.kill(session)
-        if has_writes:
-            engine.log("warning", "The writes since the start are undone. Clients must reconnect.")
-        self._replication.saver.covered -= 1  # Save points must count the copy as a change.
+        self._replication.saver.count_unsaved_change()
         self._seen_writes, self._loaded = self._writes, self.take_back.position
-        self.recorder.lacks_data = False
+        self.recorder.on_loss_settled()
 
     # Clients
 
@@ -216,15 +200,13 @@ class StartupGuard:
         replication = self._replication
         if not replication.hooks.owns_data():
             return machine.Asked(replica.name)
-        recorded = (self.recorder.before or Record()).position
+        is_trusted = replica.name == self._former_primary
+        recorded = None if is_trusted else (self.recorder.before or Record()).position
         offer = offer_of(replica.offers, (replid, offset), loaded=self._loaded, recorded=recorded)
-        if offer is not None and (replication.saver.position() or UNWRITTEN).contains(
-            offer.position
-        ):
+        present = replication.saver.position() or UNWRITTEN
+        if offer is not None and present.contains(offer.position):
             offer = None  # It has got that from this process.
-        is_foreign = offset > 0 and replid != replication.history.replid
-        is_doubtful = is_foreign and stated_position(replica.offers) is None
-        return machine.Asked(replica.name, offer, is_doubtful)
+        return machine.Asked(replica.name, offer)
 
     def on_disconnect(self, session: Session) -> None:
         """Forget the offer of a replica that has left."""

@@ -1,19 +1,21 @@
 """The guard's state machine. It has no sockets, clock, disk or dataset.
 
-    a start with incomplete files --> WAITING, or WATCHING if it has had no replicas
-    a start with no files at all  --> NEW
-    any other start               --> CLOSED
+A primary that knows its files to be incomplete asks which of its replicas has the most, and copies
+that replica before it serves anybody. ``TRANSITIONS`` has every change of state.
 
-    state      clients    it ends at the latest
-    NEW        served     a minute after the start; until then, an offer outweighs their writes
-    DOUBTING   served     10 s after the start; it refuses Redis, which cannot say what it has
-    WATCHING   served     with their first write
-    WAITING    paused     after 4 s, or when the recorded replicas have asked for a sync
-    COPYING    refused    after ``repl-timeout`` without progress
-    HOLDING    refused    4 s after a failed copy, in which a failover can promote the replica
-    CLOSED     served     never
+    state      clients    replicas
+    CLOSED     served     served; the guard has ended, or has never begun
+    WAITING    paused     refused, while their offers are compared
+    COPYING    refused    refused, while the best offer is copied
+    HOLDING    refused    refused; the copy has failed, and a failover may promote that replica
+    WATCHING   served     served, unless a late one has an offer
 
-The best offer gets no answer until it is copied. So no replica that is known to be ahead is erased.
+These invariants hold:
+
+1. A copy never undoes a client's write, because the first write closes the guard.
+2. No replica that is known to be ahead is erased while the guard is open. The best offer gets no
+   answer until it is copied.
+3. Every state that makes clients wait has a deadline.
 """
 
 from enum import Enum, auto
@@ -26,34 +28,45 @@ from pyredis.replication.guard.offers import Offer
 # A replica that is refused asks again every second.
 WAIT_MS: Final = 4000
 OTHERS_MS: Final = 1500  # after an offer that was not awaited, for better ones
-DOUBT_MS: Final = 10_000
-NEW_MS: Final = 60_000
 
 
 class State(Enum):
     """See the module's table."""
 
-    NEW = auto()
-    DOUBTING = auto()
-    WATCHING = auto()
+    CLOSED = auto()
     WAITING = auto()
     COPYING = auto()
     HOLDING = auto()
-    CLOSED = auto()
+    WATCHING = auto()
 
 
-TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
-    State.NEW: (State.DOUBTING, State.WATCHING, State.WAITING),
-    State.DOUBTING: (State.NEW, State.WATCHING, State.WAITING),
-    State.WATCHING: (State.WAITING,),
-    State.WAITING: (State.COPYING, State.NEW, State.WATCHING),
-    State.COPYING: (State.WATCHING, State.HOLDING),
-    State.HOLDING: (State.COPYING, State.NEW, State.WATCHING),
-    State.CLOSED: (),
+class Trigger(Enum):
+    """The events that change the state."""
+
+    LOSS = auto()  # The files are incomplete, and the record names replicas.
+    LOSS_ALONE = auto()  # The files are incomplete, and the record names none.
+    OFFER_CHOSEN = auto()  # All replicas have asked, or the time is up, and one has more data.
+    NO_OFFER = auto()  # The same, but none has more data.
+    LATE_OFFER = auto()  # A replica with more data has asked after the wait.
+    COPY_DONE = auto()
+    COPY_FAILED = auto()  # This includes ``repl-timeout`` without progress.
+    WRITE = auto()
+    OVERRULED = auto()  # Somebody has decided what the data is, as by REPLICAOF or FLUSHALL.
+
+
+_CLOSING: Final = {Trigger.WRITE: State.CLOSED, Trigger.OVERRULED: State.CLOSED}
+_CHOOSING: Final = {Trigger.OFFER_CHOSEN: State.COPYING, Trigger.NO_OFFER: State.WATCHING}
+_COPY_ENDING: Final = {Trigger.COPY_DONE: State.WATCHING, Trigger.COPY_FAILED: State.HOLDING}
+
+TRANSITIONS: Final[dict[State, dict[Trigger, State]]] = {
+    State.CLOSED: {Trigger.LOSS: State.WAITING, Trigger.LOSS_ALONE: State.WATCHING},
+    State.WAITING: {**_CHOOSING, **_CLOSING},
+    State.COPYING: {**_COPY_ENDING, **_CLOSING},
+    State.HOLDING: {**_CHOOSING, **_CLOSING},
+    State.WATCHING: {Trigger.LATE_OFFER: State.WAITING, **_CLOSING},
 }
-"""The successors of each state. In addition, CLOSED may follow any state."""
 
-SERVING: Final = (State.NEW, State.DOUBTING, State.WATCHING, State.CLOSED)
+SERVING: Final = (State.WATCHING, State.CLOSED)
 
 
 class Asked(NamedTuple):
@@ -61,7 +74,6 @@ class Asked(NamedTuple):
 
     replica: str
     offer: Offer | None = None  # if it has data that this primary has lost
-    is_doubtful: bool = False  # it may have such data, but cannot say so
 
 
 class Left(NamedTuple):
@@ -112,73 +124,62 @@ type Action = Serve | Refuse | Copy
 
 
 class Guard:
-    """Decides whom a restarted primary serves. It is closed until one of its ``open`` methods."""
+    """Decides whom a restarted primary serves. It is closed until ``open``."""
 
     def __init__(self, copy_timeout_ms: int = 0) -> None:
         self.state = State.CLOSED
         self.deadline_ms = NEVER
         self._copy_timeout_ms = copy_timeout_ms
-        self._started_ms = 0
-        self._is_new = False  # an offer outweighs the writes of clients
-        self.has_writes = False
-        self._has_served = False  # a replica may have confirmed those writes
         self._awaited: set[str] | None = None  # the replicas that have yet to ask; None if unknown
         self._best: Copy | None = None
 
-    def open_incomplete(self, now_ms: int, replicas: set[str]) -> None:
+    def _fire(self, trigger: Trigger, deadline_ms: int = NEVER) -> None:
+        """Change the state as the table says. Nothing else changes it."""
+        self.state, self.deadline_ms = TRANSITIONS[self.state][trigger], deadline_ms
+
+    def open(self, now_ms: int, replicas: set[str]) -> None:
         """Begin after a start with incomplete files. ``replicas`` are those of the record."""
-        self.state = State.WATCHING
         if replicas:
             self._awaited = set(replicas)
-            self._enter(State.WAITING, now_ms + WAIT_MS)
-
-    def open_new(self, now_ms: int) -> None:
-        """Begin after a start without files: a first start, or one after losing the folder."""
-        self._started_ms, self._is_new = now_ms, True
-        self.state, self.deadline_ms = State.NEW, now_ms + NEW_MS
+            self._fire(Trigger.LOSS, now_ms + WAIT_MS)
+        else:
+            self._fire(Trigger.LOSS_ALONE)
 
     def step(self, now_ms: int, event: Event) -> list[Action]:
         """Process an event, and return what the server has to do."""
+        is_copying = self.state is State.COPYING
         match event:
             case Asked():
                 return self._on_asked(now_ms, event)
-            case Tick() if now_ms >= self.deadline_ms:
-                return self._on_deadline(now_ms)
             case Left() if self._best is not None and self._best.replica == event.replica:
                 self._best = None
                 if self._awaited is not None:
                     self._awaited.add(event.replica)
-            case Progress() if self.state is State.COPYING:
+            case Progress() if is_copying:
                 self.deadline_ms = now_ms + self._copy_timeout_ms
-            case CopyEnded() if self.state is State.COPYING:
-                self._on_copy_ended(now_ms, ok=event.ok)
-            case Wrote():
-                self.has_writes = True
-                return self._close() if self._is_too_late() else []
-            case Overruled():
-                return self._close()
+            case CopyEnded(ok=True) if is_copying:
+                self._fire(Trigger.COPY_DONE)  # A later replica may have still more.
+            case CopyEnded() if is_copying:
+                self._fire(Trigger.COPY_FAILED, now_ms + WAIT_MS)
+            case Tick() if now_ms >= self.deadline_ms and is_copying:
+                self._fire(Trigger.COPY_FAILED, now_ms + WAIT_MS)
+            case Tick() if now_ms >= self.deadline_ms:
+                return self._choose(now_ms)
+            case Wrote() if self.state is not State.CLOSED:
+                return self._close(Trigger.WRITE)
+            case Overruled() if self.state is not State.CLOSED:
+                return self._close(Trigger.OVERRULED)
         return []
 
     def _on_asked(self, now_ms: int, asked: Asked) -> list[Action]:
-        if asked.offer is not None and self.state in SERVING and self.state is not State.CLOSED:
+        if self.state is State.WATCHING and asked.offer is not None:
             self._awaited = None
-            self._enter(State.WAITING, now_ms + OTHERS_MS)
+            self._fire(Trigger.LATE_OFFER, now_ms + OTHERS_MS)
         actions = self._hear(now_ms, asked) if self.state in (State.WAITING, State.HOLDING) else []
-        is_chosen = any(
-            isinstance(each, Copy) and each.replica == asked.replica for each in actions
-        )
-        if is_chosen or (self._best is not None and self._best.replica == asked.replica):
-            return actions
-        if self.state not in SERVING:
-            return [*actions, Refuse(asked.replica)]
-        is_new = self.state in (State.NEW, State.DOUBTING)
-        if asked.is_doubtful and is_new and now_ms < self._started_ms + DOUBT_MS:
-            self._enter(State.DOUBTING, self._started_ms + DOUBT_MS)
-            return [Refuse(asked.replica)]
-        self._has_served = True
-        if self._is_too_late():
-            self._close()
-        return [Serve(asked.replica)]
+        offers = [action for action in (*actions, self._best) if isinstance(action, Copy)]
+        if any(offer.replica == asked.replica for offer in offers):
+            return actions  # The replica is being copied, or has the best offer so far.
+        return [*actions, Serve(asked.replica) if self.state in SERVING else Refuse(asked.replica)]
 
     def _hear(self, now_ms: int, asked: Asked) -> list[Action]:
         """Keep the better offer, and end the wait if this replica was the last to ask."""
@@ -192,45 +193,19 @@ class Guard:
         if self._awaited is not None:
             self._awaited.discard(asked.replica)
             if not self._awaited:
-                actions += self._on_deadline(now_ms)
+                actions += self._choose(now_ms)
         return actions
 
-    def _on_deadline(self, now_ms: int) -> list[Action]:
-        if self.state is State.COPYING:
-            self._on_copy_ended(now_ms, ok=False)
-        elif (best := self._best) is not None:
-            self._best = self._awaited = None
-            self._enter(State.COPYING, now_ms + self._copy_timeout_ms)
-            return [best]
-        else:
-            self._serve_clients(now_ms)
-        return []
+    def _choose(self, now_ms: int) -> list[Action]:
+        """End the wait: copy the best offer, or serve clients if there is none."""
+        best, self._best, self._awaited = self._best, None, None
+        if best is None:
+            self._fire(Trigger.NO_OFFER)
+            return []
+        self._fire(Trigger.OFFER_CHOSEN, now_ms + self._copy_timeout_ms)
+        return [best]
 
-    def _on_copy_ended(self, now_ms: int, *, ok: bool) -> None:
-        if ok:  # A later replica may have still more.
-            self._is_new = self.has_writes = False
-            self._enter(State.WATCHING)
-        else:
-            self._enter(State.HOLDING, now_ms + WAIT_MS)
-
-    def _serve_clients(self, now_ms: int) -> None:
-        self._is_new = self._is_new and now_ms < self._started_ms + NEW_MS
-        if self._is_too_late():
-            self._close()
-        elif self._is_new:
-            self._enter(State.NEW, self._started_ms + NEW_MS)
-        else:
-            self._enter(State.WATCHING)
-
-    def _is_too_late(self) -> bool:
-        """Return whether a copy would undo writes that must stand."""
-        return self.has_writes and (self._has_served or not self._is_new)
-
-    def _close(self) -> list[Action]:
+    def _close(self, trigger: Trigger) -> list[Action]:
         best, self._best = self._best, None
-        self._enter(State.CLOSED)
+        self._fire(trigger)
         return [] if best is None else [Refuse(best.replica)]
-
-    def _enter(self, state: State, deadline_ms: int = NEVER) -> None:
-        assert state in (*TRANSITIONS[self.state], self.state, State.CLOSED), (self.state, state)
-        self.state, self.deadline_ms = state, deadline_ms

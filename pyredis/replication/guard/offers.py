@@ -1,9 +1,9 @@
 """What a replica says about its data, and whether a restarted primary has lost that data.
 
-A replica adds words to ``REPLCONF capa``, which Redis ignores:
+A replica adds a word to ``REPLCONF capa``, which Redis ignores. It states the replica's position,
+or that of a new server if the replica has nothing to offer:
 
-    position=5120:9f3c11aa    its position; that of a new server if it has nothing to offer
-    has-your-keys             it has keys, and they have come from the address that it follows
+    position=5120:9f3c11aa
 
 Of Redis, a primary knows only the replication ID and the offset in its PSYNC.
 """
@@ -14,14 +14,12 @@ from typing import Final, NamedTuple
 from pyredis.persistence.position import ID_CHARS, UNWRITTEN, Position, parse
 
 POSITION: Final = "position"
-HAS_YOUR_KEYS: Final = "has-your-keys"
-GUARD_WORDS: Final = (POSITION, HAS_YOUR_KEYS)
+GUARD_WORDS: Final = (POSITION,)
 
 
 class Offer(NamedTuple):
     """Data that a primary has lost. Of two offers, the greater is the better."""
 
-    is_recorded: bool  # it is of the history that the primary remembers
     offset: int
     position: Position
 
@@ -32,18 +30,17 @@ def stated_position(words: Mapping[str, str]) -> Position | None:
 
 
 def offer_of(
-    words: Mapping[str, str], psync: tuple[str, int], *, loaded: Position, recorded: Position
+    words: Mapping[str, str], psync: tuple[str, int], *, loaded: Position, recorded: Position | None
 ) -> Offer | None:
     """Return the offer of a replica that has all writes that the primary has loaded, and more.
 
-    ``recorded`` is the primary's history before the restart. Data from any other history counts
-    only if it has come from this address, since somebody may just have sent the replica here.
+    ``recorded`` is the primary's history before the restart. Data from any other history does not
+    count, since somebody may just have sent the replica here. None stands for any history.
     """
     replid, offset = psync
     position = stated_position(words) or parse(f"{offset}:{replid[:ID_CHARS]}") or UNWRITTEN
-    is_recorded = position != UNWRITTEN and recorded.contains(position)
-    if is_recorded:
+    if recorded is not None:
+        if position == UNWRITTEN or not recorded.contains(position):
+            return None
         position = recorded.earlier(position)
-    if position.is_ahead_of(loaded) and (is_recorded or HAS_YOUR_KEYS in words):
-        return Offer(is_recorded, position.offset, position)
-    return None
+    return Offer(position.offset, position) if position.is_ahead_of(loaded) else None

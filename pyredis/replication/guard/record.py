@@ -1,8 +1,10 @@
 """The record: what a member of a group remembers across a restart, even without persistence.
 
-It is a small file in ``dir``. Its name has the port, since servers may share a directory. Each line
-is a version in JSON, and the last whole one counts. Appending needs no blocking fsync, as replacing
-the file does, so a slow disk cannot delay a failover.
+It is a small file in ``dir``, such as ``replication-6379.json.rdb``. The name has the port, since
+servers may share a directory, and the ending by which people ignore and delete Redis' data. A
+primary without a record is a new server. Each line is a version in JSON, and the last complete one
+counts. Appending needs no blocking fsync, as replacing the file does, so a slow disk cannot delay a
+failover.
 
 A last line such as ``complete 6f1c...`` says that the data files have every write, unless the
 machine has booted since; that is its boot ID. After an orderly stop it is ``complete stopped``.
@@ -35,6 +37,7 @@ class Record(NamedTuple):
     replicas: str = ""  # of a primary: the addresses of those that it has had lately
     history: str = ""  # of a primary: a position that contains every state that they can have
     snapshots: str = ""  # the names of the snapshot and of a coming one; "" if unknown
+    modified: str = ""  # the modification time of the snapshot, unless one is coming
     complete: str = ""  # a boot ID or ``STOPPED``; "" if the files may lack writes
 
     @property
@@ -77,6 +80,7 @@ def _is_urgent(before: Record | None, record: Record) -> bool:
     if before is None or STOPPED in (before.complete, record.complete):
         return True
     is_known = set(before.snapshots.split()).issuperset(record.snapshots.split())
+    is_known = is_known and before.modified in ("", record.modified)
     return not (is_known or record.primary)  # A replica takes nothing back.
 
 
@@ -92,8 +96,16 @@ class RecordFile:
     def load(self) -> None:
         """Read the file, if there is one."""
         disk, engine = self._saver.disk, self._saver.engine
-        self._name = f"replication-{engine.config.port or engine.config.tls_port}.json"
-        if disk is None or not disk.exists(self._name):
+        old_name = f"replication-{engine.config.port or engine.config.tls_port}.json"
+        self._name = f"{old_name}.rdb"
+        if disk is None:
+            return
+        if disk.exists(old_name):  # Releases up to 2.0.0 wrote it.
+            try:
+                disk.rename(old_name, self._name)
+            except OSError:
+                self._name = old_name
+        if not disk.exists(self._name):
             return
         try:
             with closing(disk.open(self._name)) as file:

@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.position import UNWRITTEN
-from pyredis.replication.guard.offers import HAS_YOUR_KEYS, POSITION
+from pyredis.replication.guard.offers import POSITION
 from pyredis.replication.guard.record import ENDLESS, STOPPED, Record, RecordFile
 
 if TYPE_CHECKING:
@@ -25,9 +25,9 @@ class Recorder:
         self._seen_ms: dict[str, int] = {}  # by replica: when it was last attached
         self._source = ""  # the address from which this replica's data has come
         self.before: Record | None = None  # what the last process has recorded
-        self.lacks_data = False  # the loss that ``before`` tells of is not settled yet
+        self._lacks_data = False  # the loss that ``before`` tells of is not settled yet
         self._unserved: set[str] = set()  # the replicas of ``before`` that may have more data
-        self.awaited = ""  # the replicas for which a further start has to wait, too
+        self._awaited = ""  # the replicas for which a further start has to wait, too
 
     def start(self) -> None:
         """Read the record. Call it after loading."""
@@ -54,6 +54,8 @@ class Recorder:
             return False
         if before.complete and not loader.has_found_log:
             return False  # No power cut removes a whole journal or AOF.
+        if before.modified not in ("", loader.files.modified):
+            return False  # Somebody has restored a snapshot, perhaps one with the same content.
         return not before.snapshots or loader.files.snapshots[0] in before.snapshots.split()
 
     def capabilities(self) -> list[str]:
@@ -63,23 +65,32 @@ class Recorder:
             return []
         if not self._source or replication.own_writes.exist():
             return [f"{POSITION}={UNWRITTEN}"]
-        has_keys = self._source == self._primary_name() and replication.saver.has_data()
-        words = [f"{POSITION}={replication.saver.position()}"]
-        return [*words, HAS_YOUR_KEYS] if has_keys else words
-
-    def _primary_name(self) -> str:
-        host, port = self._replication.address or ("", 0)
-        return f"{host}:{port}"
+        return [f"{POSITION}={replication.saver.position()}"]
 
     def on_stream_opened(self) -> None:
         """Record where this replica's data has come from."""
-        self._source = self._primary_name()
+        host, port = self._replication.address or ("", 0)
+        self._source = f"{host}:{port}"
         self.update()
+
+    def on_loss(self, former_primary: str) -> set[str]:
+        """Note that the files may lack writes, and return the replicas to wait for."""
+        self._lacks_data = True
+        self._awaited = (self.before or Record()).replicas or former_primary
+        return set(self._awaited.split())
+
+    def on_wait_ended(self) -> None:
+        """Note that a further start need not wait for the replicas that have not answered."""
+        self._awaited = ""
+
+    def on_loss_settled(self) -> None:
+        """Note that the lost writes are back, or can no longer come back."""
+        self._lacks_data = False
 
     def on_served(self, replica: str) -> None:
         """Note that a replica follows this primary. After the last one, nothing can come back."""
         self._unserved.discard(replica)
-        self.lacks_data = self.lacks_data and bool(self._unserved)
+        self._lacks_data = self._lacks_data and bool(self._unserved)
 
     def on_exit(self, *, is_complete: bool) -> None:
         """Record an orderly stop, after which the files have what the operator has asked for."""
@@ -100,10 +111,11 @@ class Recorder:
         else:
             self._seen_ms.clear()
             record = Record(primary=self._source)
-        if files.are_complete and not self.lacks_data:
+        if files.are_complete and not self._lacks_data:
             complete = complete or self._engine.host.boot_id
         if self.is_member or record.primary or record.replicas:
-            self._file.save(record._replace(snapshots=" ".join(files.snapshots), complete=complete))
+            record = record._replace(snapshots=" ".join(files.snapshots), modified=files.modified)
+            self._file.save(record._replace(complete=complete))
 
     def _of_primary(self) -> Record:
         replication, now_ms = self._replication, self._engine.monotonic_ms
@@ -113,8 +125,8 @@ class Recorder:
         }
         lately = {name: ms for name, ms in self._seen_ms.items() if now_ms - ms <= RECENT_MS}
         self._seen_ms = lately | attached
-        replicas = " ".join(sorted({*self._seen_ms, *self.awaited.split()}))
-        if self.lacks_data and self.before is not None and self.before.history:
+        replicas = " ".join(sorted({*self._seen_ms, *self._awaited.split()}))
+        if self._lacks_data and self.before is not None and self.before.history:
             return Record(replicas=replicas, history=self.before.history)
         if not (replicas or self.is_member):
             return Record()

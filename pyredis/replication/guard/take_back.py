@@ -44,10 +44,9 @@ class TakeBack:
         self._loading: Loading | None = None
         self.source: AttachedReplica | None = None  # None unless a copy is in progress
         self.position = UNWRITTEN  # of the source's data
-        self._undoes_writes = False  # of clients
         self.taken_from = ""  # the source of the last copy that has succeeded
 
-    def begin(self, replica: AttachedReplica, position: Position, *, undoes_writes: bool) -> None:
+    def begin(self, replica: AttachedReplica, position: Position) -> None:
         """Start to copy a replica, and answer its PSYNC."""
         replication, engine = self._replication, self._engine
         engine.log(
@@ -57,7 +56,6 @@ class TakeBack:
         )
         self.source, self.position = replica, position
         self._loading = Loading(self._loader)
-        self._undoes_writes = undoes_writes
         if self._is_sent_by(replica.session):
             replica.answer_later(engine, b"+" + REQUEST)
         else:
@@ -107,12 +105,9 @@ class TakeBack:
 
     def _install(self, loading: Loading) -> None:
         """Replace our data, and continue the history of the snapshot. Raises LoadError."""
-        replication, files = self._replication, self._loader.files
+        replication = self._replication
         assert self.source is not None
-        if loading.done and self._undoes_writes:
-            files.keep_data(self.position)
         dataset = self._loader.install_dataset(loading)
-        files.is_beyond_snapshot = True
         self.taken_from = self.source.name
         self.stop()
         self._engine.log("warning", "The data is back, and this node serves again.")
@@ -122,7 +117,7 @@ class TakeBack:
         replication.continue_at(self.position)
         self._engine.data_replaced()
         replication.primary.force_select()
-        replication.restore_history(dataset)
+        replication.restore_history(dataset.aux, dataset.expired_keys)
         self._report(CopyEnded(ok=True))
         replication.hooks.on_taken_back()
 

@@ -18,30 +18,48 @@ the errno with which they fail. ``room_bytes`` is the free space: a longer write
 full disk.
 
 A sync started by ``sync_in_background`` completes when the simulation calls ``finish_syncs``.
+
+Files have a modification time and a change time, as on Unix. The disk's clock advances by a second
+whenever it sets one, so no two events have the same time.
 """
 
 import errno
 import os
 from collections.abc import Callable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
+
+_TICK_NS: Final = 10**9
 
 
 class PowerCut(BaseException):
     """A loss of power. It is not an ``Exception``, so the server's handlers do not catch it."""
 
 
+class Content(bytes):
+    """The bytes of a file. They remember its modification time, as a copy by ``cp -a`` does."""
+
+    modified_ns = 0
+
+
 class _File:
     """A file's content: ``data`` as programs see it, and ``durable`` as of the last sync."""
 
-    __slots__ = ("data", "durable", "intact")
+    __slots__ = ("changed_ns", "data", "durable", "intact", "modified_ns")
 
     def __init__(self, data: bytes = b"") -> None:
         self.data = bytearray(data)
         self.durable = data
         self.intact = len(data)  # the bytes of ``durable`` that no truncation has reached
+        self.modified_ns = self.changed_ns = 0
+
+    def content(self) -> Content:
+        """Return a copy of the present bytes."""
+        content = Content(self.data)
+        content.modified_ns = self.modified_ns
+        return content
 
     @property
     def is_truncated(self) -> bool:
@@ -108,6 +126,7 @@ class SimOutput:
         Raises PowerCut if the power fails.
         """
         self._act("write")
+        self._disk.note_modified(self._file)
         room = self._disk.room_bytes
         if room is None or room >= len(data):
             self._file.data += data
@@ -148,6 +167,7 @@ class SimOutput:
         if self._disk.room_bytes is not None:
             self._disk.room_bytes += len(file.data) - size
         file.truncate(size)
+        self._disk.note_modified(file)
 
     def close(self) -> None:
         """Close the file without syncing it. Raises OSError or PowerCut."""
@@ -184,6 +204,7 @@ class SimDisk:
         self.actions = 0  # the number of modifying operations so far
         self.pending: list[Callable[[], None]] = []
         self._is_off = False
+        self._now_ns = 0
         self._names: _Names = {}
         self._durable_names: _Names = {}
         self._folders: set[str] = set()
@@ -215,7 +236,8 @@ class SimDisk:
         remains: dict[_File, _File] = {}
         for name, file in self._durable_names.items():
             if file not in remains:
-                remains[file] = _File(file.after_power_cut(rng))
+                left = remains[file] = _File(file.after_power_cut(rng))
+                left.modified_ns, left.changed_ns = file.modified_ns, file.changed_ns
             self._durable_names[name] = remains[file]
         self._names = dict(self._durable_names)
         self._folders = set(self._durable_folders)
@@ -236,25 +258,60 @@ class SimDisk:
 
     def files(self) -> dict[str, bytes]:
         """Return the current content of all files, by name."""
-        return {name: bytes(file.data) for name, file in self._names.items()}
+        return {name: file.content() for name, file in self._names.items()}
 
     def overwrite(self, name: str, data: bytes) -> None:
         """Change the content of a file behind the back of its program, as a bad disk does.
 
-        Raises OSError if there is no such file.
+        The file's times stay. Raises OSError if there is no such file.
         """
         file = self._find(name)
         file.data[:] = data
         file.durable = data[: len(file.durable)]
         file.intact = min(file.intact, len(file.durable))
 
+    # What an operator does
+
+    def put(self, name: str, data: bytes, modified_ns: int | None = None) -> None:
+        """Copy a file in, durably. Given its modification time, this is ``cp -a``, else ``cp``."""
+        self._names[name] = self._copied(data, modified_ns)
+        self.restore(self.files())
+
+    def change_access(self, name: str) -> None:
+        """Set a file's change time, as ``chown`` and ``chmod`` do. Raises OSError."""
+        self._find(name).changed_ns = self._tick()
+
     def restore(self, files: dict[str, bytes]) -> None:
-        """Replace all files, durably, with an earlier result of ``files``."""
-        self._names = {name: _File(data) for name, data in files.items()}
+        """Replace all files, durably. Those from ``files`` keep their modification times.
+
+        A file that is there already, with the same content and modification time, is not touched.
+        """
+        before, self._names = self._names, {}
+        for name, data in files.items():
+            modified_ns = data.modified_ns if isinstance(data, Content) else None
+            file = self._names[name] = self._copied(data, modified_ns)
+            if (old := before.get(name)) and (old.modified_ns, old.data) == (modified_ns, data):
+                file.changed_ns = old.changed_ns
         self._folders = {_parent(name) for name in files if _parent(name)}
         self._durable_names = dict(self._names)
         self._durable_folders = set(self._folders)
         self._journal.clear()
+
+    def _copied(self, data: bytes, modified_ns: int | None) -> _File:
+        file = _File(bytes(data))
+        self._now_ns = max(self._now_ns, modified_ns or 0)
+        self.note_modified(file)
+        if modified_ns is not None:
+            file.modified_ns = modified_ns
+        return file
+
+    def note_modified(self, file: _File) -> None:
+        """Set both times of a file whose content changes."""
+        file.modified_ns = file.changed_ns = self._tick()
+
+    def _tick(self) -> int:
+        self._now_ns += _TICK_NS
+        return self._now_ns
 
     # The ``Disk`` interface
 
@@ -296,6 +353,11 @@ class SimDisk:
         """Return the size of a file in bytes. Raises OSError if it does not exist."""
         return len(self._find(name).data)
 
+    def times(self, name: str) -> tuple[int, int]:
+        """Return a file's modification time and change time. Raises OSError."""
+        file = self._find(name)
+        return file.modified_ns, file.changed_ns
+
     def copy_access(self, model: str, name: str) -> None:
         """Do nothing: simulated files have no owners."""
 
@@ -308,6 +370,7 @@ class SimDisk:
             file = self._new(name)
         else:
             file.truncate(0)
+            self.note_modified(file)
         return SimOutput(self, file)
 
     def append(self, name: str) -> SimOutput:
@@ -332,6 +395,7 @@ class SimDisk:
         self._find(old)
         self._check_folder(new)
         self.act("rename")
+        self.change_access(old)
 
         def change(names: _Names, folders: set[str]) -> None:
             names[new] = names.pop(old)
@@ -343,6 +407,7 @@ class SimDisk:
         file, new = self._find(name), path.removeprefix(f"{self.folder}/")
         self._check_folder(new)
         self.act("link")
+        self.change_access(name)
 
         def change(names: _Names, folders: set[str]) -> None:
             names[new] = file
@@ -353,6 +418,7 @@ class SimDisk:
         """Delete a file. Raises OSError if it does not exist."""
         self._find(name)
         self.act("remove")
+        self.change_access(name)  # This shows under the file's other names.
 
         def change(names: _Names, folders: set[str]) -> None:
             del names[name]
@@ -373,6 +439,7 @@ class SimDisk:
 
     def _new(self, name: str) -> _File:
         file = _File()
+        self.note_modified(file)
 
         def change(names: _Names, folders: set[str]) -> None:
             names[name] = file
@@ -433,6 +500,10 @@ class SimFolder:
     def size(self, name: str) -> int:
         """Return the size of a file in bytes."""
         return self._disk.size(self._path(name))
+
+    def times(self, name: str) -> tuple[int, int]:
+        """Return a file's modification time and change time."""
+        return self._disk.times(self._path(name))
 
     def copy_access(self, model: str, name: str) -> None:
         """Do nothing: simulated files have no owners."""

@@ -153,6 +153,11 @@ class Directory:
         """Return the size of a file in bytes."""
         return os.stat(self._path(name)).st_size
 
+    def times(self, name: str) -> tuple[int, int]:
+        """Return a file's modification time and change time, in nanoseconds."""
+        status = os.stat(self._path(name))
+        return status.st_mtime_ns, status.st_ctime_ns
+
     def copy_access(self, model: str, name: str) -> None:
         """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
         if self.exists(model):

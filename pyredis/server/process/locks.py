@@ -1,23 +1,33 @@
 """Locks that keep a second server from writing the RDB file or the AOF of the first.
 
-Each has a lock file beside it, such as ``.dump.rdb.lock``; for a symbolic link, beside its target.
-A server locks what its configuration makes it write, and the rest when a command such as SAVE needs
-it. So servers can share a folder if they have other file names, or no persistence. A lock ends with
+Each has a lock file beside it, such as ``.dump.rdb.lock.rdb``; for a symbolic link, beside its
+target. The ending is the one by which people ignore Redis' files. A server locks what its
+configuration makes it write, and the rest when a command such as SAVE needs it. A lock ends with
 its process; after a crash, the file stays.
+
+A server that finds its files locked at the start puts its port into their names, as in
+``dump-6380.rdb``. It uses these names for as long as the files exist, so the order in which the
+servers start does not matter later.
 
 Differs from Redis, which has no such locks. ``protect-files no`` ignores those of other servers.
 """
 
 import contextlib
 import os
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from pyredis.base.system.files import FileLock, followed
+from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.config import ConfigError
 from pyredis.persistence.claims import Claims
+from pyredis.persistence.labels import chunks_of
+from pyredis.server.process.disk import Directory
 
 if TYPE_CHECKING:
     from pyredis.config.config import Config
+    from pyredis.engine.engine import LogFn
+
+_ENDING: Final = ".lock.rdb"
 
 
 class DataLocks(Claims):
@@ -33,7 +43,7 @@ class DataLocks(Claims):
     def _snapshot_lock(self) -> str:
         config = self._config
         folder, name = os.path.split(followed(os.path.join(config.dir, config.dbfilename)))
-        return os.path.join(folder, f".{name}.lock")
+        return os.path.join(folder, f".{name}{_ENDING}")
 
     @property
     def _aof_lock(self) -> str:
@@ -43,7 +53,52 @@ class DataLocks(Claims):
             folder, name = os.path.split(os.path.realpath(path))
             if not os.access(folder, os.W_OK):  # The target may be the root of a volume.
                 folder = os.path.join(folder, name)
-        return os.path.join(folder, f".{name}.{config.appendfilename}.lock")
+        return os.path.join(folder, f".{name}.{config.appendfilename}{_ENDING}")
+
+    @property
+    def _port(self) -> str:
+        return str(self._config.port or self._config.tls_port)
+
+    def choose_names(self, log: LogFn) -> None:
+        """Put the port into the names of the files that another server uses. Raises ConfigError."""
+        config = self._config
+        if not config.protect_files:
+            return
+        shared = config.dbfilename
+        stem, ending = os.path.splitext(shared)
+        own = f"{stem}-{self._port}{ending}"
+        if self._exists(own) or (config.save and self._is_of_neighbor(self._snapshot_lock)):
+            config.dbfilename = own
+            log("warning", f"This server shares its folder, and uses {own} instead of {shared}.")
+            if self._exists(shared) and not self._exists(own) and not self.take_snapshot():
+                self._copy(shared, own)  # It begins with the data that Redis would load.
+        shared = config.appenddirname
+        own = f"{shared}-{self._port}"
+        if self._exists(own) or (config.appendonly and self._is_of_neighbor(self._aof_lock)):
+            config.appenddirname = own
+            log("warning", f"This server shares its folder, and uses {own} instead of {shared}.")
+
+    def _exists(self, name: str) -> bool:
+        return os.path.exists(os.path.join(self._config.dir, name))
+
+    def _copy(self, name: str, new_name: str) -> None:
+        folder = self._config.dir
+        try:
+            chunks = chunks_of(Directory(folder), name)
+            replace_file(os.path.join(folder, new_name), chunks, mode=PRIVATE)
+        except OSError as error:
+            raise ConfigError(f"Cannot copy {name} to {new_name}: {error.strerror}") from error
+
+    def _is_of_neighbor(self, path: str) -> bool:
+        """Take a lock if possible, and return whether a server with another port holds it.
+
+        A holder with the same port, as in another container, is this server's predecessor. Files
+        with other names would hide its later writes for good, so this server is refused instead.
+        """
+        if not self._take(path):
+            with contextlib.suppress(OSError), open(path, "rb") as file:
+                return file.read() != self._port.encode()
+        return False
 
     def follow(self) -> None:
         """Lock what the configuration needs, and release former names. Raises ConfigError."""
@@ -89,6 +144,7 @@ class DataLocks(Claims):
         if path not in self._held:
             try:
                 self._held[path] = FileLock(path, os.O_RDONLY)
+                self._held[path].write(self._port.encode())
             except BlockingIOError:
                 return not self._config.protect_files
             except OSError:

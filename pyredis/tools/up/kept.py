@@ -136,7 +136,8 @@ def _prepare_data(folder: Path, group: Description, *, has_aof: bool, is_pyredis
     ):
         name, *_ = other.name.rsplit(".", 3)
         raise _unread(other.parent, "--appenddirname", other.parent.name, "--appendfilename", name)
-    if not is_pyredis and (journal := folder / f"{snapshot.name}.journal").exists():
+    journal = min(folder.glob(f"{snapshot.name}.journal*"), default=None)
+    if journal is not None and not is_pyredis:
         raise ToolError(
             f"That server would ignore the writes in {journal}. Start once without --server, "
             "or delete that file"

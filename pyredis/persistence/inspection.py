@@ -1,0 +1,87 @@
+"""Collects the facts from which a start is planned (``startup.py``). It changes no file."""
+
+from typing import TYPE_CHECKING, Final
+
+from pyredis.persistence.journal import files, stamp
+from pyredis.persistence.labels import Label, label_of, position_of
+from pyredis.persistence.startup import Folder, JournalFacts
+
+if TYPE_CHECKING:
+    from pyredis.persistence.aof.files import AofFiles
+    from pyredis.persistence.saver import RdbFile, Saver
+
+RAFT_FOLDER: Final = "raft"  # within ``dir``; it holds the data of a member of a Raft group
+_UNREAD: Final = "unread"  # stands in for the ID of a snapshot that nothing will refer to
+
+
+def inspect_folder(saver: Saver, aof: AofFiles) -> Folder:
+    """Return what the server's folder holds. ``aof`` must have read its manifest."""
+    config, snapshot = saver.engine.config, saver.place()
+    label, snapshot_error = _inspect_snapshot(saver)
+    has_aof, aof_error = aof.inspect()
+    return Folder(
+        snapshot=label,
+        snapshot_error=snapshot_error,
+        is_snapshot_locked=config.appendonly and saver.claims.is_snapshot_foreign(),
+        journal=_inspect_journal(snapshot, label),
+        has_aof=has_aof,
+        aof_end=aof.end(),
+        aof_error=aof_error,
+        raft_error=_inspect_raft(saver),
+    )
+
+
+def _inspect_snapshot(saver: Saver) -> tuple[Label, str]:
+    config, snapshot = saver.engine.config, saver.place()
+    assert saver.disk is not None
+    folder, name = saver.disk.resolve(config.dbfilename)
+    if config.protect_files and folder is not saver.disk and not folder.exists(name):
+        return Label(), (
+            f"{config.dbfilename} is a link to {name} in {folder.folder}, which does not exist. "
+            "Mount its disk. To start without it, remove the link, or start once with "
+            "protect-files no."
+        )
+    try:
+        if config.notes_positions or files.all_files(snapshot):
+            return label_of(*snapshot), ""
+        snapshot.open().close()  # The label of one of Redis' snapshots costs a hash of the file.
+    except FileNotFoundError:
+        return Label(), ""
+    except OSError as error:
+        return Label(), (
+            f"Fatal error: can't open the RDB file {config.dbfilename} for reading: "
+            f"{error.strerror}"
+        )
+    return Label(_UNREAD), ""
+
+
+def _inspect_journal(snapshot: RdbFile, label: Label) -> JournalFacts:
+    if not (names := files.all_files(snapshot)):
+        return JournalFacts()
+    try:
+        chain = files.chain(snapshot, label.name)
+        strays = tuple(name for name in names if name not in chain)
+        return JournalFacts(
+            heads=chain,
+            # Finding the position reads the files, and it is needed only to judge the strays.
+            chain_position=position_of(snapshot.disk, list(chain)) if strays else None,
+            has_writes=files.has_writes(snapshot, list(chain)),
+            strays=strays,
+            strays_position=position_of(snapshot.disk, strays),
+            is_stamp_valid=not chain or stamp.is_valid(snapshot, label.name),
+        )
+    except OSError as error:
+        return JournalFacts(
+            error=f"Can't read the journal: {error}. It has the writes since the last snapshot. "
+            f"Give this user access to it, or delete {snapshot.name}.journal* to do without them."
+        )
+
+
+def _inspect_raft(saver: Saver) -> str:
+    disk = saver.disk
+    if disk is None or not disk.sub(RAFT_FOLDER).exists("log"):
+        return ""
+    return (
+        f"{disk.folder} belongs to a member of a Raft group. Start it with raft-nodes, or use "
+        "another dir. To leave the group with its data, run SAVE on it and copy the RDB file."
+    )

@@ -1,0 +1,157 @@
+"""The files that a running journal writes beside one snapshot: creating and deleting them.
+
+A chain deletes only the files that it *owns*. These are the files that it has written, and those
+that it was given because their writes are loaded or kept. Any other file is *foreign*, and stays.
+"""
+
+import contextlib
+from collections.abc import Callable, Container, Iterable, Mapping
+from typing import TYPE_CHECKING
+
+from pyredis.persistence.journal import files
+from pyredis.persistence.kept import remove_all
+from pyredis.persistence.labels import as_annotations, label_of, position_of
+from pyredis.persistence.position import UNWRITTEN
+
+if TYPE_CHECKING:
+    from pyredis.base.interfaces.system import Output
+    from pyredis.persistence.aof.feed import AofFeed
+    from pyredis.persistence.saver import RdbFile
+
+
+class Chain:
+    """The base and the parts of one journal. Its methods raise OSError, unless they say not."""
+
+    def __init__(self, snapshot: RdbFile, feed: AofFeed) -> None:
+        self.snapshot = snapshot
+        self._feed = feed
+        self._owned: set[str] = set()
+        self.parts: dict[
+            str, str
+        ] = {}  # the open chain's file names, by the state that they follow
+        self.base_bytes = 0  # the size of the base, or else that of the snapshot
+        self._closed_bytes = 0  # that size, and the sizes of all parts but the last
+
+    @property
+    def size(self) -> int:
+        """The number of bytes that a start would load."""
+        return self._closed_bytes + self._feed.progress.written_size
+
+    def measure(self) -> None:
+        """Note the sizes that decide on a rewrite."""
+        disk, name = self.snapshot
+        bases = [base for base in self._owned if files.is_base(base) and disk.exists(base)]
+        self.base_bytes = max(map(disk.size, bases or filter(disk.exists, [name])), default=0)
+        self._closed_bytes = self.base_bytes + sum(map(disk.size, list(self.parts.values())[:-1]))
+
+    def postpone_rewrite(self) -> None:
+        """Let the journal grow as much again before the next rewrite. Never raises."""
+        self.base_bytes = self.size
+
+    # Ownership
+
+    def own(self, names: Iterable[str]) -> None:
+        """Allow these files to be deleted. Never raises."""
+        self._owned.update(names)
+
+    def owned_files(self) -> list[str]:
+        """Return the names of the existing files that may be deleted. Never raises."""
+        return [name for name in files.all_files(self.snapshot) if name in self._owned]
+
+    def foreign_files(self) -> list[str]:
+        """Return the names of the existing files that must stay. Never raises."""
+        return [name for name in files.all_files(self.snapshot) if name not in self._owned]
+
+    def follow(self, snapshot: RdbFile) -> bool:
+        """Go on at the new path of a renamed folder; return False if the files are not there."""
+        is_renamed = bool(self._owned) and all(map(snapshot.disk.exists, self._owned))
+        if is_renamed:
+            self.snapshot = snapshot
+        return is_renamed
+
+    def is_in_place(self) -> bool:
+        """Return whether nobody has deleted or replaced a file of the open chain."""
+        disk, last = self.snapshot.disk, next(reversed(self.parts.values()))
+        names = (self.snapshot.name, *self._owned)
+        return all(map(disk.exists, names)) and disk.size(last) == self._feed.progress.written_size
+
+    # Appending
+
+    def reopen(self, heads: files.Heads) -> None:
+        """Append to the files that a start has loaded."""
+        parts = [name for name in heads if not files.is_base(name)]
+        self.parts = {heads[name][files.AFTER]: name for name in parts}
+        file = self.snapshot.disk.append(parts[-1])
+        self._feed.switch(file)
+        file.sync()  # The last process may have ended before its last fsync.
+
+    def add_part(
+        self,
+        state: str,
+        notes: Mapping[str, str],
+        write: Callable[[Output, bytes], None] = lambda file, data: file.write(data),
+    ) -> None:
+        """Append to a new part, for the writes after ``state``. ``notes`` are further fields."""
+        disk, name = self.snapshot.disk, files.next_part_name(self.snapshot)
+        fields = {files.AFTER: state, **notes}
+        if self.parts:
+            fields[files.PREVIOUS] = next(reversed(self.parts))
+        file = disk.create(name)
+        try:
+            disk.copy_access(self.snapshot.name, name)
+            write(file, as_annotations(fields))
+            disk.sync_directory()
+        except OSError:
+            remove_all(disk, [name])
+            file.close()
+            raise
+        self._owned.add(name)
+        self.parts[state] = name
+        self._feed.switch(file)
+        self._feed.progress.synced_size = 0  # The next fsync covers the first lines.
+
+    def drop_part_if_unused(self, state: str) -> None:
+        """Undo ``add_part`` after a failed save, since such a save is repeated again and again."""
+        disk, names = self.snapshot.disk, list(self.parts.values())
+        if len(names) < 2 or self.parts.get(state) != names[-1]:
+            return
+        has_writes = self._feed.buffer or position_of(disk, names[-1:]) != UNWRITTEN
+        if not (has_writes or label_of(*self.snapshot).name == state):
+            del self.parts[state]
+            self._feed.switch(disk.append(names[-2]))
+            self.delete_all_but(self._owned - {names[-1]})
+            self.measure()
+
+    def close(self) -> None:
+        """Stop appending. The files stay, as an earlier state of the data. Never raises."""
+        self.parts = {}
+        self._feed.drop()
+
+    # Deleting
+
+    def cut_before(self, state: str, base: str = "") -> None:
+        """Delete the parts before ``state``, which is now in the snapshot or in ``base``."""
+        states, disk = list(self.parts), self.snapshot.disk
+        self.parts = {later: self.parts[later] for later in states[states.index(state) :]}
+        self.own([base] if base else [])
+        self.delete_all_but({*self.parts.values(), base})
+        if not disk.exists(first := files.part_name(self.snapshot)):
+            disk.rename(self.parts[state], first)
+            self._owned ^= {self.parts[state], first}
+            self.parts[state] = first
+
+    def delete_all_but(self, needed: Container[str]) -> None:
+        """Delete owned files durably, since one that came back would be replayed. Never raises."""
+        disk = self.snapshot.disk
+        if names := [name for name in self.owned_files() if name not in needed]:
+            remove_all(disk, names)
+            with contextlib.suppress(OSError):
+                disk.sync_directory()
+        self._owned = set(filter(disk.exists, self._owned))
+
+    def delete(self) -> None:
+        """Delete all owned files of a closed chain, and then their stamp. Never raises."""
+        had_files = bool(self._owned)
+        self.delete_all_but(())
+        if had_files and not files.all_files(self.snapshot):
+            remove_all(self.snapshot.disk, [files.stamp_name(self.snapshot)])
