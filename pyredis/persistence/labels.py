@@ -30,6 +30,7 @@ ABSENT: Final = "absent"
 """The name of a snapshot that does not exist."""
 
 _HEAD_BYTES: Final = 1 << 14
+_NO_SNAPSHOT: Final = re.compile(r"\.(journal(\.\w+)?|json|lock)\.rdb$")
 _ANNOTATION: Final = re.compile(rb"#([a-z-]+):(.*)\r\n")
 
 
@@ -47,6 +48,11 @@ class Label(NamedTuple):
     name: str = ABSENT
     position: Position = UNWRITTEN
     head: Head = Head(is_blank=True)
+
+
+def is_snapshot_name(name: str) -> bool:
+    """Return whether a file may be a snapshot. The journal, the record and locks end alike."""
+    return name.lower().endswith(".rdb") and _NO_SNAPSHOT.search(name) is None
 
 
 def read_head(disk: Disk, name: str) -> Head:

@@ -120,7 +120,7 @@ def test_with_always_a_primary_syncs_a_write_before_it_streams_it(server: Record
 
 def test_the_startup_guard_durably_remembers_a_replica(server: RecordedServer) -> None:
     attach_replica(server.start("--startup-guard", "yes"))
-    assert server.first("send", b"+FULLRESYNC").durable(f"replication-{server.port}.json")
+    assert server.first("send", b"+FULLRESYNC").durable(f"replication-{server.port}.json.rdb")
 
 
 def test_a_promotion_durably_ends_a_divergence(server: RecordedServer) -> None:

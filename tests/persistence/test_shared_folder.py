@@ -4,6 +4,8 @@ import re
 
 import pytest
 
+from pyredis.local import HOST, free_port
+from pyredis.protocol.client.blocking import Client, Target
 from tests.support.processes import info, running, until
 
 pytestmark = pytest.mark.slow
@@ -21,17 +23,36 @@ def contents(folder):
 
 
 @pytest.mark.parametrize("options", [SNAPSHOTS, AOF], ids=["rdb", "aof"])
-def test_a_second_server_is_refused_until_the_first_has_ended(tmp_path, options):
+def test_a_second_server_has_its_own_files_in_whichever_order_they_start(tmp_path, options):
+    port = str(free_port())
     with guarded(tmp_path, *options) as first:
-        client = first.client()
-        client("SET", "a", 1)
-        with guarded(tmp_path, *options, wait=False) as second:
+        owner = first.client()
+        owner("MSET", "saved", 1, "name", "first")
+        owner("SAVE")
+        with guarded(tmp_path, *options, "--port", port, wait=False) as second:
+            until(lambda: "Ready to accept" in second.log)
+            assert "This server shares its folder" in second.log
+            with Client(Target(HOST, int(port))) as client:
+                assert client.call("GET", "saved") == b"1"
+                client.call("SET", "name", "second")
+        assert owner("GET", "name") == b"first"
+    with guarded(tmp_path, *options, "--port", port, wait=False) as second:
+        until(lambda: "Ready to accept" in second.log)
+        with guarded(tmp_path, *options) as first, Client(Target(HOST, int(port))) as client:
+            assert (first.client()("GET", "name"), client.call("GET", "name")) == (
+                b"first",
+                b"second",
+            )
+
+
+@pytest.mark.linux("binds a second loopback address")
+@pytest.mark.parametrize("options", [SNAPSHOTS, AOF], ids=["rdb", "aof"])
+def test_a_second_server_with_the_same_port_is_refused(tmp_path, options):
+    with guarded(tmp_path, *options, "--bind", HOST) as first:
+        same_port = ("--port", str(first.port), "--bind", "127.0.0.2")
+        with guarded(tmp_path, *options, *same_port, wait=False) as second:
             assert second.finish() == 1
             assert "Another server uses" in second.log
-        client.send("SHUTDOWN")
-        first.finish()
-    with guarded(tmp_path, *options) as third:
-        assert third.client()("GET", "a") == b"1"
 
 
 def test_a_server_without_persistence_shares_the_folder_but_not_the_files(tmp_path):
@@ -117,9 +138,8 @@ def test_a_link_stays_and_its_target_is_locked(tmp_path, name, options):
         client = second.client()
         client("SET", "a", 1)
         assert client("SAVE") == b"OK"
-        with guarded(real, *options, wait=False) as refused:
-            assert refused.finish() == 1
-            assert "Another server uses" in refused.log
+        with guarded(real, *options) as neighbor:
+            assert "This server shares its folder" in neighbor.log
     assert (linked / name).is_symlink()
     with guarded(real, *options) as third:
         assert third.client()("GET", "a") == b"1"

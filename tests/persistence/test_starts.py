@@ -106,7 +106,7 @@ def test_a_copy_on_a_real_disk_outlives_the_file(tmp_path):
     server = SimServer(Directory(str(tmp_path)), appendonly="no", journal="no", **SAVES)
     (tmp_path / "dump.rdb").write_bytes(data := backup("new"))
     server("SAVE")
-    assert [each.read_bytes() for each in (tmp_path / "kept").iterdir()] == [data]
+    assert [each.read_bytes() for each in (tmp_path / "kept").glob("*.rdb")] == [data]
 
 
 def test_a_start_that_fails_changes_nothing():

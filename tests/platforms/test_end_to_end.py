@@ -82,7 +82,7 @@ def test_node_keeps_its_data_in_rdb_and_aof(tmp_path: Path) -> None:
         server.call("RPUSH", "list", "lost")
         wait_for_info(server, "rdb_bgsave_in_progress", "0")
         assert server.info()["rdb_last_bgsave_status"] == "ok"
-    (folder / "dump.rdb.journal").unlink()  # It has the last write; the snapshot must not.
+    (folder / "dump.rdb.journal.rdb").unlink()  # It has the last write; the snapshot must not.
     with new_server("--save", "3600 1", folder=folder) as server:  # after a kill
         assert server.call("DEBUG", "DIGEST") == digest
 
@@ -107,7 +107,8 @@ def test_node_keeps_its_data_in_rdb_and_aof(tmp_path: Path) -> None:
         assert sorted(name for name in os.listdir(folder) if name[0] != ".") == [
             "appendonlydir",
             "dump.rdb",
-            "dump.rdb.journal",  # A server without save points leaves it alone.
+            "dump.rdb.journal.rdb",  # A server without save points leaves it alone.
+            "dump.rdb.journal.stamp.rdb",
             "log",
         ]
         assert len(os.listdir(folder / "appendonlydir")) == 3

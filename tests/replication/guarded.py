@@ -8,7 +8,7 @@ RECORD = "replication-6379.json.rdb"
 RECOVERY_MS = 4500  # a reconnection, the wait for other offers, the request, and a reconnection
 LIKE_REDIS = {"startup_guard": "no"}  # Such a replica neither offers nor sends its data.
 SAVES = {"save": "3600 1"}
-LOSSES = ("empty", "old snapshot", "folder")
+LOSSES = ("empty", "old snapshot")
 
 
 def group_of(replicas: int, of_primary=None, **settings: Any) -> tuple[Group, Member, list[Member]]:

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from pyredis.replication.guard.machine import NEW_MS, WAIT_MS
+from pyredis.replication.guard.machine import WAIT_MS
 from pyredis.replication.guard.recorder import RECENT_MS
 from pyredis.replication.role import Hooks
 from tests.replication.guarded import (
@@ -88,7 +88,7 @@ def test_functions_come_back_although_there_are_no_keys() -> None:
     primary(
         "FUNCTION", "LOAD", "#!lua name=a\nredis.register_function('f', function() return 7 end)"
     )
-    crash(primary, "folder")
+    crash(primary)
     group.wait_for_links(RECOVERY_MS)
     assert primary("FCALL", "f", 0) == 7
 
@@ -207,7 +207,7 @@ def test_a_replica_that_has_restarted_too_gives_its_data_back(persistence: dict[
     group.wait(200)
     primary.kill()
     replica.restart()
-    crash(primary, "folder")
+    crash(primary)
     recover(group, digest)
 
 
@@ -344,28 +344,15 @@ def test_a_replica_that_has_left_long_ago_costs_no_wait() -> None:
     assert primary("SET", "k", 1) == b"OK"
 
 
-@pytest.mark.parametrize(("absence_ms", "value"), [(NEW_MS - 2000, b"1"), (NEW_MS, b"2")])
-def test_a_late_replica_outweighs_the_writes_of_the_first_minute(
-    absence_ms: int, value: bytes
-) -> None:
-    group, primary, (replica,) = group_of(1)
-    fill(primary)
-    group.refusing.add(primary.name)
-    crash(primary, "folder")
-    assert primary("SET", "k", 2) == b"OK"
-    group.wait(absence_ms)
-    group.refusing.clear()
-    group.wait_for_links(RECOVERY_MS)
-    assert replica("GET", "k") == value
-    assert primary.client.closed == (value == b"1")  # or WAIT would confirm the discarded write
-
-
 def test_a_client_that_waits_for_a_lost_list_does_not_wait_for_ever() -> None:
     group, primary, _ = group_of(1)
     primary("RPUSH", "queue", "job")
-    crash(primary, "folder")
+    group.refusing.add(primary.name)
+    crash(primary)
+    group.wait(WAIT_MS)
     worker = primary.connect()
     worker.send("BLPOP", "queue", 0)
+    group.refusing.clear()
     group.wait_for_links(RECOVERY_MS)
     assert worker.closed
     assert primary("BLPOP", "queue", 0) == [b"queue", b"job"]
@@ -389,20 +376,27 @@ def test_a_late_replica_does_not_outweigh_a_write_that_another_one_has() -> None
 # The data that has to yield is kept
 
 
-@pytest.mark.parametrize("is_in_time", [True, False])
-def test_after_a_lost_folder_the_side_that_yields_keeps_its_data(is_in_time: bool) -> None:
+@pytest.mark.parametrize("is_written", [False, True])
+def test_a_primary_without_its_folder_is_new_and_the_replica_keeps_its_data(is_written) -> None:
     group, primary, (replica,) = group_of(1, SAVES, **SAVES)
     before = fill(primary)
-    group.refusing.add(primary.name)
     crash(primary, "folder")
-    primary("SET", "k", 2)
-    after = primary.digest()
-    group.wait(0 if is_in_time else NEW_MS)
-    group.refusing.clear()
-    group.wait_for_links(RECOVERY_MS)
-    found = kept(primary), kept(replica), replica.digest()
-    assert found == ((after, None, before) if is_in_time else (None, before, after))
-    assert (primary if is_in_time else replica).logged("is kept as kept/1-")
+    if is_written:
+        assert primary("SET", "k", 2) == b"OK"
+    recover(group, primary.digest())
+    assert (kept(primary), kept(replica), replica("DBSIZE")) == (None, before, is_written)
+    assert replica.logged("is kept as kept/1-")
+
+
+def test_flushall_deletes_what_a_replica_has_kept() -> None:
+    group, primary, (replica,) = group_of(1, SAVES, **SAVES)
+    primary("SET", "token", "secret")
+    crash(primary, "folder")
+    group.wait_for_links()
+    assert kept(replica)
+    primary("FLUSHALL")
+    group.wait(200)
+    assert not [name for name, data in replica.disk.files().items() if b"secret" in data]
 
 
 @pytest.mark.parametrize("write", ["SET k 2", "DEL k"])
@@ -527,7 +521,6 @@ def test_a_replica_that_can_keep_nothing_still_synchronizes(obstacle: str) -> No
     group.refusing.add(primary.name)
     crash(primary, "folder")
     primary("SET", "k", 2)
-    group.wait(NEW_MS)
     group.refusing.clear()
     recover(group, primary.digest())
     assert kept(replica) is None
@@ -573,7 +566,7 @@ def test_a_replica_that_cannot_be_copied_is_never_erased() -> None:
     digest = fill(primary)
     group.refusing.add(replica.name)
     crash(primary)
-    group.wait(2 * NEW_MS)
+    group.wait(30 * WAIT_MS)
     assert (state(primary), replica("GET", "k")) == ("holding", b"1")
     assert is_loading(primary("GET", "k"))
     group.refusing.clear()

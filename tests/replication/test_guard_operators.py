@@ -2,7 +2,6 @@
 
 import pytest
 
-from pyredis.replication.guard.machine import DOUBT_MS
 from tests.replication.guarded import (
     RECOVERY_MS,
     SAVES,
@@ -52,12 +51,16 @@ def test_a_backup_that_is_put_in_place_before_shutdown_nosave_is_restored_too() 
     recover(group, digest)
 
 
-def test_an_orderly_exit_of_a_cache_loses_nothing() -> None:
+@pytest.mark.parametrize("act", ["plain stop", "nosave", "copy the same snapshot in"])
+def test_a_cache_takes_its_data_back_unless_the_operator_returns_to_the_snapshot(act: str) -> None:
     group, primary, _ = group_of(1)
-    digest = fill(primary, "old snapshot")
-    primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
+    primary.client.pipeline("SET k saved", "SAVE")
+    saved, later = primary.digest(), fill(primary)
+    primary.batch(lambda: primary.node.persist_before_exit(nosave=act == "nosave"))
+    if "copy" in act:
+        primary.disk.put("dump.rdb", primary.disk.files()["dump.rdb"])
     crash(primary)
-    recover(group, digest)
+    recover(group, later if act == "plain stop" else saved)
 
 
 @pytest.mark.parametrize(
@@ -85,17 +88,6 @@ def test_a_return_to_a_snapshot_stands_and_the_replica_keeps_the_rest(act: str) 
     assert not state(primary)
     recover(group, saved)
     assert kept(replica) == later
-
-
-def test_a_flush_ends_the_refilling_of_a_new_folder() -> None:
-    group, primary, _ = group_of(1)
-    fill(primary)
-    group.refusing.add(primary.name)
-    crash(primary, "folder")
-    primary.client.pipeline("FLUSHALL", "SET fixture 1")
-    group.refusing.clear()
-    recover(group, primary.digest())
-    assert primary("KEYS", "*") == [b"fixture"]
 
 
 @pytest.mark.parametrize("appendonly", ["no", "yes"])
@@ -160,21 +152,11 @@ def test_local_writes_of_a_replica_do_not_reach_a_primary_that_is_still_empty() 
     assert primary("DBSIZE") == 0
 
 
-@pytest.mark.parametrize(("offset", "wait_ms"), [(1, 0), (8, DOUBT_MS)])
-def test_redis_waits_for_a_new_primary_only_with_a_history_and_not_for_long(
-    offset: int, wait_ms: int
-) -> None:
-    group = Group()
-    primary = group.add("primary")
-
-    def is_served() -> bool:
-        peer = primary.connect()
-        peer("REPLCONF", "listening-port", 7000)
-        peer.send("PSYNC", "a" * 40, offset)
-        assert primary("SET", "k", 1) == b"OK"
-        return peer.raw().startswith(b"+FULLRESYNC")
-
-    assert group.wait_until(is_served) == wait_ms
+def test_a_new_primary_serves_redis_at_once_whatever_its_history() -> None:
+    peer = Group().add("primary").connect()
+    peer("REPLCONF", "listening-port", 7000)
+    peer.send("PSYNC", "a" * 40, 8)
+    assert peer.raw().startswith(b"+FULLRESYNC")
 
 
 def test_nosave_stands_on_a_full_disk() -> None:

@@ -74,4 +74,4 @@ def children_of(node: PyredisProcess) -> list[int]:
 
 def data_files(folder: Path | str) -> list[str]:
     """Return the sorted names in a server's folder, except those of its lock files."""
-    return sorted(name for name in os.listdir(folder) if not name.endswith(".lock"))
+    return sorted(name for name in os.listdir(folder) if not name.endswith(".lock.rdb"))

@@ -243,7 +243,7 @@ def test_stop_notices_that_the_directory_has_moved(
 
 
 def test_a_journal_is_not_given_to_a_server_that_would_ignore_it() -> None:
-    create("data/dump.rdb.journal")
+    create("data/dump.rdb.journal.rdb")
     prepared("--keep data")
     with pytest.raises(ToolError, match="would ignore the writes in"):
         prepared("--keep data --server true")

@@ -131,7 +131,7 @@ class Copies:
             add(writes.ever_deleted, client.name, change.dropped)
             for number in numbers(change.dropped):
                 write = WriteId(client.name, number)
-                writes.deletions[write] = guarded.discarded(self, copy, write, self._world.now_us)
+                writes.deletions[write] = guarded.discarded(copy, write, self._world.now_us)
         self._model.on_new_primary(node, node)  # Only this ends its restart.
 
     def observe(self, node: SimDataNode) -> None:
@@ -406,8 +406,7 @@ class Copies:
                 replica.period.writes.overwrites.setdefault(write, overwrite)
             primary = self.of[replica.period.node]
             unmoved = [each for each in gone if not self._has_left(replica.period.shard, each)]
-            failure = guarded.wrong_erasure(self._model, primary, replica, unmoved)
-            if failure and not guarded.has_shared_new_writes(self, primary, replica):
+            if failure := guarded.wrong_erasure(self._model, primary, replica, unmoved):
                 self._on_violation(failure)
         record.flushed = {}
 

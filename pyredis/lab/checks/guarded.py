@@ -1,19 +1,17 @@
-"""What ``startup-guard`` promises, and what it may cost. A violation is reported as lost-write.
+"""What ``startup-guard`` promises. A violation is reported as lost-write.
 
 A primary that has lost writes in a restart takes them back from a replica. So no full sync from it
-may erase those writes on a replica that it could have heard in time. In return, it may discard
-writes that it has accepted since the restart, if no other server has them. Otherwise these
-writes stand, and the older ones are erased.
+may erase those writes on a replica that it could have heard in time, and the copy may discard no
+write that it has accepted since. A primary whose disk was erased is a new server, as in Redis.
 """
 
 from typing import TYPE_CHECKING, Final
 
-from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.losses import seconds
 from pyredis.lab.checks.periods import Deletion, StartKind
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.copies import Copies
     from pyredis.lab.checks.data_copy import DataCopy
     from pyredis.lab.checks.failover_model import FailoverModel
     from pyredis.lab.checks.write_sets import WriteId
@@ -30,6 +28,8 @@ def wrong_erasure(
         return ""
     config = primary.node.engine.config
     if not (config.startup_guard and replica.node.engine.config.startup_guard):
+        return ""
+    if primary.node.erased_after == primary.node.incarnation - 1:
         return ""
     start, before = period.start, period.parent
     peer = start.peers.get(replica.node.name)
@@ -48,17 +48,6 @@ def wrong_erasure(
     return ""
 
 
-def has_shared_new_writes(copies: Copies, primary: DataCopy, late: DataCopy) -> bool:
-    """Return whether a primary came back empty, and has new writes and another replica."""
-    period = primary.period
-    if period is None or period.parent is None:
-        return False
-    held, earlier = period.writes.ever_held, period.parent.writes.ever_held
-    was_empty = not any(writes & earlier.get(name, 0) for name, writes in held.items())
-    others = (each for each in copies.of.values() if each is not primary and each is not late)
-    return was_empty and any(held.values()) and any(each.period is period for each in others)
-
-
 def _could_be_heard(
     model: FailoverModel, primary: DataCopy, replica: DataCopy, since_us: int
 ) -> bool:
@@ -71,19 +60,9 @@ def _could_be_heard(
     return is_primary_sound and is_route_sound
 
 
-def discarded(copies: Copies, primary: DataCopy, write: WriteId, now_us: int) -> Deletion:
+def discarded(primary: DataCopy, write: WriteId, now_us: int) -> Deletion:
     """Return why a primary lacks a write after it has taken its data back from a replica."""
-    period, name = primary.own_period, primary.node.name
-    for earlier in period.lineage():
+    for earlier in primary.own_period.lineage():
         if write in earlier.writes.deletions:  # Its old snapshot had revived the write.
             return Deletion(now_us, earlier.writes.deletions[write].justification)
-    if period not in copies.owners.get(write, ()):
-        return Deletion(now_us, None)
-    holders = (copies.of[each] for each in copies.ever_on(*write) if each != name)
-    if any(each.period is period for each in holders):
-        return Deletion(now_us, None)
-    why = (
-        f"{name} accepted them after a restart that had lost its data, and took that data back "
-        f"from a replica at {seconds(now_us)}"
-    )
-    return Deletion(now_us, Verdict(Cause.NOT_REPLICATED, why))
+    return Deletion(now_us, None)

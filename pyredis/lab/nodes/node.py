@@ -150,6 +150,7 @@ class SimNode:
         # The state of the process and its past, which the checks read
         self.state = ProcessState.DOWN
         self.incarnation = 0  # the number of boots so far
+        self.erased_after = -1  # the last incarnation whose files were erased
         self.booted_us = 0  # when the last incarnation began
         self.ended_us = 0  # when it ended
         self.paused_us = self.resumed_us = 0  # when its last pause began, and ended
@@ -264,6 +265,7 @@ class SimNode:
     def erase(self) -> None:
         """Restore an empty disk and the initial configuration file, if the process is down."""
         if self.state is ProcessState.DOWN:
+            self.erased_after = self.incarnation
             self._install()
 
     def _install(self) -> None:

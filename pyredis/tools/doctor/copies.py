@@ -79,8 +79,7 @@ def examine(name: str, primary: Server, nodes: Sequence[Server]) -> Iterator[Fin
             ),
             warning(
                 f"The startup-guard of {primary.name} only partly protects {{}}.",
-                "If the primary loses its folder, or cannot log in there after a crash, only a "
-                "failover saves the data.",
+                "If the primary cannot log in there after a crash, only a failover saves the data.",
                 "Run pyredis with startup-guard yes there, or set appendonly yes on the primary.",
                 "empty-restart",
             ),

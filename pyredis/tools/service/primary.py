@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.persistence.aof.manifest import SUFFIX, decode
-from pyredis.persistence.labels import position_of
+from pyredis.persistence.labels import is_snapshot_name, position_of
 from pyredis.persistence.position import UNWRITTEN, Position, parse
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
 from pyredis.protocol.client.info import parse_pairs
@@ -185,7 +185,8 @@ def own_position(manifest: Path) -> Position | None:
 def wait_for_primary(settings: Settings) -> str:
     """Return the name of the primary, once this node may start. Raises OSError or ManifestError."""
     manifest = next(Path().glob(f"appendonlydir/[!.]*{SUFFIX}"), None)
-    has_data = any(Path().glob(f"*/*{SUFFIX}")) or any(Path().glob("*.rdb"))
+    has_snapshot = any(is_snapshot_name(path.name) for path in Path().iterdir())
+    has_data = has_snapshot or any(Path().glob(f"*/*{SUFFIX}"))
     own = own_position(manifest) if manifest else None
     since_s = None
     while True:

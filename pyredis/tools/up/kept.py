@@ -19,6 +19,7 @@ from pyredis.base.system.text import as_bytes, files_in, is_hidden, read_text
 from pyredis.config.config import Config
 from pyredis.local import NodeSpec
 from pyredis.persistence.kept import FOLDER as KEPT_FOLDER
+from pyredis.persistence.labels import is_snapshot_name
 from pyredis.tools.console import ToolError, chunks, reason
 from pyredis.tools.up.directives import Directive, read_file
 from pyredis.tools.up.layout import Layout
@@ -87,6 +88,8 @@ def resume(folder: Path, group: Description, layout: Layout) -> Layout:
         if group.kind and not shape_in(folder):
             folder.chmod(0o700)  # The nodes' files may have passwords.
             replace_file(folder / _SHAPE_FILE, [f"{group.shape}\n".encode()])
+        if group.kind == "sentinel":
+            _note_missing_folders(folder, layout)
         nodes = [_resume_node(folder, group, node, layout) for node in layout.nodes]
         if layout.kind == "cluster" and layout.site:
             for node in nodes:
@@ -94,6 +97,17 @@ def resume(folder: Path, group: Description, layout: Layout) -> Layout:
     except OSError as error:
         raise ToolError(f"Cannot keep files in {folder}: {reason(error)}") from error
     return layout._replace(nodes=tuple(nodes))
+
+
+def _note_missing_folders(folder: Path, layout: Layout) -> None:
+    """Say so if only some servers have lost their files, since an empty primary erases the rest."""
+    servers = [folder / node.name for node in layout.nodes if not node.is_sentinel]
+    missing = [server for server in servers if not server.exists()]
+    for server in missing if len(missing) < len(servers) else ():
+        _note(
+            f"{server} is missing, so that server starts empty. If it is the primary, its "
+            f"replicas copy it, and set their data aside in {KEPT_FOLDER}/."
+        )
 
 
 def _resume_node(folder: Path, group: Description, node: NodeSpec, layout: Layout) -> NodeSpec:
@@ -140,11 +154,12 @@ def _prepare_data(folder: Path, group: Description, *, has_aof: bool, is_pyredis
     if journal is not None and not is_pyredis:
         raise ToolError(
             f"That server would ignore the writes in {journal}. Start once without --server, "
-            "or delete that file"
+            f"or delete {snapshot.name}.journal*"
         )
     if not snapshot.exists():
         for other in files_in(folder, ".rdb"):
-            if not other.match("temp-*"):  # A crash leaves such an incomplete file.
+            is_incomplete = other.match("temp-*")  # A crash leaves such a file.
+            if is_snapshot_name(other.name) and not is_incomplete:
                 raise _unread(other, "--dbfilename", other.name)
     elif has_aof and not is_pyredis:
         with snapshot.open("rb") as original:  # A single-file AOF may begin with a snapshot.

@@ -7,7 +7,7 @@ import pytest
 from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.losses import Cause
 from pyredis.replication.guard.guard import StartupGuard
-from pyredis.replication.guard.machine import Guard
+from pyredis.replication.guard.machine import TRANSITIONS, State, Trigger
 from tests.lab.losses import SYNC, causes, run, violation
 from tests.soak.planted.replication import DEFECTS
 
@@ -22,40 +22,24 @@ PAIR = f"""
     at 3500ms start a
     end 15s
 """
-ERASED = PAIR + "at 3100ms erase a\n"
 
 
-@pytest.mark.parametrize(("defect", "scenario"), [("guard-record", PAIR), ("guard-claim", ERASED)])
-def test_a_primary_erases_a_replica_that_it_could_hear(defect: str, scenario: str) -> None:
-    assert Cause.RESTARTED_PRIMARY not in causes(run(scenario))
+@pytest.mark.parametrize("defect", ["guard-record", "guard-claim"])
+def test_a_primary_erases_a_replica_that_it_could_hear(defect: str) -> None:
+    assert Cause.RESTARTED_PRIMARY not in causes(run(PAIR))
     with DEFECTS[defect]():
-        assert "erased it on b in spite of startup-guard" in violation(run(scenario))
+        assert "erased it on b in spite of startup-guard" in violation(run(PAIR))
 
 
-def test_a_copy_discards_a_write_that_another_replica_has(monkeypatch: pytest.MonkeyPatch) -> None:
-    scenario = ERASED.replace("nodes a b", "nodes a b c") + (
-        "at 3200ms pause b\nat 4s c: REPLICAOF a\nat 8s resume b\n"
-    )
-    assert Cause.RESTARTED_PRIMARY in causes(run(scenario))  # b is late, and c has newer writes.
-    monkeypatch.setattr(Guard, "_is_too_late", lambda guard: False)
+def test_a_primary_with_an_erased_disk_erases_its_replica_as_in_redis() -> None:
+    assert Cause.RESTARTED_PRIMARY in causes(run(f"{PAIR}at 3100ms erase a"))
+
+
+def test_a_late_copy_discards_no_write(monkeypatch: pytest.MonkeyPatch) -> None:
+    scenario = f"{PAIR}at 3200ms pause b\nat 9s resume b"
+    assert Cause.RESTARTED_PRIMARY in causes(run(scenario))
+    monkeypatch.setitem(TRANSITIONS[State.WATCHING], Trigger.WRITE, State.WATCHING)
     assert "while running as a primary" in violation(run(scenario))
-
-
-def test_new_writes_outweigh_lost_ones_only_once_another_replica_follows() -> None:
-    scenario = f"""
-        nodes a b c
-        config b: replicaof {{a}}
-        {SYNC}
-        set startup-guard yes
-        load w to a rate 20 until 4s mix none
-        at 1500ms kill a
-        at 1500ms erase a
-        at 2700ms start a
-        end 5s
-    """
-    assert Cause.RESTARTED_PRIMARY in causes(run(f"{scenario}at 2900ms c: REPLICAOF a"))
-    with DEFECTS["guard-claim"]():
-        assert "erased it on b in spite of startup-guard" in violation(run(scenario))
 
 
 CLUSTER = """
