@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from pyredis.persistence.labels import is_snapshot_name
 from pyredis.persistence.saver import RdbFile
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk
@@ -43,7 +44,7 @@ def test_dbfilename_can_change_during_a_full_sync() -> None:
     group.wait_for_links()
     assert replica.digest() == primary.digest()
     group.wait(2000)
-    snapshots = [name for name in primary.disk.names() if name.endswith(".rdb")]
+    snapshots = [name for name in primary.disk.names() if is_snapshot_name(name)]
     assert snapshots == ["other.rdb"], "only the file made for the replica was deleted"
 
 

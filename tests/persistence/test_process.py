@@ -77,7 +77,7 @@ def test_signals_trigger_a_save_if_save_points_are_set(tmp_path: Path, name: str
             node.client()("SET", "a", "1")
             node.process.send_signal(number)
             assert node.finish() == 0
-            assert (tmp_path / "dump.rdb").exists() is is_saved
+            assert ("DB saved on disk" in node.log) is is_saved
 
 
 @pytest.mark.unix("sends signals")

@@ -290,7 +290,8 @@ def test_it_pauses_if_a_file_is_deleted_or_replaced_and_does_not_save(name, act)
 def test_on_a_full_disk_it_frees_its_own_space_and_goes_on(value_bytes):
     server = SimServer(FreeingDisk(), **DEFAULTS)
     server.disk.room_bytes = 8000
-    for count in range(1, 40_000 // (value_bytes + 40)):
+    count = 40_000 // (value_bytes + 40)
+    for _ in range(count):
         server.feed(("SET", "a", "x" * value_bytes), ("INCR", "n"))
         server.tick()
         assert info(server, "journal_status") == "on"

@@ -344,18 +344,18 @@ def test_a_replica_that_has_left_long_ago_costs_no_wait() -> None:
     assert primary("SET", "k", 1) == b"OK"
 
 
-def test_a_client_that_waits_for_a_lost_list_does_not_wait_for_ever() -> None:
+def test_a_client_that_waits_for_a_lost_stream_does_not_wait_for_ever() -> None:
     group, primary, _ = group_of(1)
-    primary("RPUSH", "queue", "job")
+    primary("XADD", "queue", "1-1", "job", 1)
     group.refusing.add(primary.name)
     crash(primary)
     group.wait(WAIT_MS)
     worker = primary.connect()
-    worker.send("BLPOP", "queue", 0)
+    worker.send("XREAD", "BLOCK", 0, "STREAMS", "queue", 0)
     group.refusing.clear()
     group.wait_for_links(RECOVERY_MS)
     assert worker.closed
-    assert primary("BLPOP", "queue", 0) == [b"queue", b"job"]
+    assert primary("XLEN", "queue") == 1
 
 
 def test_a_late_replica_does_not_outweigh_a_write_that_another_one_has() -> None:

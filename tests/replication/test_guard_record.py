@@ -10,9 +10,11 @@ from pyredis.replication.guard.record import _parse
 from tests.replication.guarded import (
     LIKE_REDIS,
     RECORD,
+    SAVES,
     crash,
     fill,
     group_of,
+    kept,
     recover,
 )
 from tests.support.group import Group
@@ -28,13 +30,14 @@ def test_the_record_exists_only_with_replication_and_the_guard() -> None:
 
 
 @pytest.mark.parametrize("text", [b"[1]", b'{"replicas": 2}', b'{"other": 1}', b"\xff"])
-def test_a_damaged_record_is_reported_and_the_data_still_comes_back(text: bytes) -> None:
-    group, primary, _ = group_of(1)
+def test_a_damaged_record_is_reported_and_counts_as_none(text: bytes) -> None:
+    group, primary, (replica,) = group_of(1, **SAVES)
     digest = fill(primary)
     primary.disk.overwrite(RECORD, text)
     crash(primary)
     assert primary.logged(f"ignoring {RECORD}")
-    recover(group, digest)
+    recover(group, primary.digest())
+    assert (replica("DBSIZE"), kept(replica)) == (0, digest)
 
 
 def test_a_failover_waits_for_no_sync_of_the_record() -> None:

@@ -5,5 +5,6 @@ counts only together with the one snapshot file that it continues, and an orderl
 So whatever an operator does to the snapshot has the same effect as in Redis.
 
 Begin with ``journal.py``, which has the states. ``files.py`` has the format, ``stamp.py`` ties the
-journal to its snapshot, and ``chain.py`` creates and deletes the files.
+journal to its snapshot, ``chain.py`` creates and deletes the files, and ``base.py`` writes the
+result of a rewrite.
 """

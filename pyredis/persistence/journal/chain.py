@@ -14,13 +14,13 @@ from pyredis.persistence.labels import as_annotations, label_of, position_of
 from pyredis.persistence.position import UNWRITTEN
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import Output
+    from pyredis.base.interfaces.system import Disk, Output
     from pyredis.persistence.aof.feed import AofFeed
     from pyredis.persistence.saver import RdbFile
 
 
 class Chain:
-    """The base and the parts of one journal. Its methods raise OSError, unless they say not."""
+    """The base and the parts of one journal. Whatever writes or measures them raises OSError."""
 
     def __init__(self, snapshot: RdbFile, feed: AofFeed) -> None:
         self.snapshot = snapshot
@@ -45,22 +45,27 @@ class Chain:
         self._closed_bytes = self.base_bytes + sum(map(disk.size, list(self.parts.values())[:-1]))
 
     def postpone_rewrite(self) -> None:
-        """Let the journal grow as much again before the next rewrite. Never raises."""
+        """Let the journal grow as much again before the next rewrite."""
         self.base_bytes = self.size
 
     # Ownership
 
     def own(self, names: Iterable[str]) -> None:
-        """Allow these files to be deleted. Never raises."""
+        """Allow these files to be deleted."""
         self._owned.update(names)
 
     def owned_files(self) -> list[str]:
-        """Return the names of the existing files that may be deleted. Never raises."""
+        """Return the names of the existing files that may be deleted."""
         return [name for name in files.all_files(self.snapshot) if name in self._owned]
 
     def foreign_files(self) -> list[str]:
-        """Return the names of the existing files that must stay. Never raises."""
+        """Return the names of the existing files that must stay."""
         return [name for name in files.all_files(self.snapshot) if name not in self._owned]
+
+    def expendable(self) -> list[tuple[Disk, list[str]]]:
+        """Return the files that give way on a full disk. An open one would free no space."""
+        open_part = next(reversed(self.parts.values()), "")
+        return [(self.snapshot.disk, [name for name in self.owned_files() if name != open_part])]
 
     def follow(self, snapshot: RdbFile) -> bool:
         """Go on at the new path of a renamed folder; return False if the files are not there."""
@@ -110,6 +115,10 @@ class Chain:
         self._feed.switch(file)
         self._feed.progress.synced_size = 0  # The next fsync covers the first lines.
 
+    def sync(self) -> None:
+        """Make the last part durable."""
+        self._feed.flush_and_sync()
+
     def drop_part_if_unused(self, state: str) -> None:
         """Undo ``add_part`` after a failed save, since such a save is repeated again and again."""
         disk, names = self.snapshot.disk, list(self.parts.values())
@@ -123,7 +132,7 @@ class Chain:
             self.measure()
 
     def close(self) -> None:
-        """Stop appending. The files stay, as an earlier state of the data. Never raises."""
+        """Stop appending. The files stay, as an earlier state of the data."""
         self.parts = {}
         self._feed.drop()
 
@@ -133,7 +142,6 @@ class Chain:
         """Delete the parts before ``state``, which is now in the snapshot or in ``base``."""
         states, disk = list(self.parts), self.snapshot.disk
         self.parts = {later: self.parts[later] for later in states[states.index(state) :]}
-        self.own([base] if base else [])
         self.delete_all_but({*self.parts.values(), base})
         if not disk.exists(first := files.part_name(self.snapshot)):
             disk.rename(self.parts[state], first)
@@ -150,7 +158,7 @@ class Chain:
         self._owned = set(filter(disk.exists, self._owned))
 
     def delete(self) -> None:
-        """Delete all owned files of a closed chain, and then their stamp. Never raises."""
+        """Delete all owned files of a closed chain, and then their stamp."""
         had_files = bool(self._owned)
         self.delete_all_but(())
         if had_files and not files.all_files(self.snapshot):

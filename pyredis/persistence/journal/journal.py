@@ -21,26 +21,24 @@ These invariants hold:
 """
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Final
 
 from pyredis.engine.hooks import BeforeReplyOrder
 from pyredis.persistence.aof.rewriter import growth_past_limit
 from pyredis.persistence.journal import files, stamp
+from pyredis.persistence.journal.base import Base
 from pyredis.persistence.journal.chain import Chain
 from pyredis.persistence.journal.feed import JournalFeed
-from pyredis.persistence.kept import remove_all
-from pyredis.persistence.labels import ABSENT, NAME, label_of
-from pyredis.persistence.space import DiskSpace
-from pyredis.persistence.store import StoreError, store, write_temporary
+from pyredis.persistence.labels import ABSENT, label_of
+from pyredis.persistence.store import StoreError
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
-    from pyredis.base.interfaces.system import ChildEnd, Disk, Report
+    from pyredis.base.interfaces.system import Disk
     from pyredis.persistence.saver import Saver
 
-CHILD_TITLE: Final = "redis-journal-rewrite"
 CHECK_INTERVAL_MS: Final = 1000
 
 
@@ -248,10 +246,8 @@ class Journal:
         self._chain.own(names)
 
     def expendable(self) -> list[tuple[Disk, list[str]]]:
-        """Return the files that give way on a full disk. An open one would free no space."""
-        chain = self._chain
-        open_part = next(reversed(chain.parts.values()), "")
-        return [(chain.snapshot.disk, [name for name in chain.owned_files() if name != open_part])]
+        """Return the files that give way on a full disk."""
+        return self._chain.expendable()
 
     # Appending
 
@@ -362,58 +358,29 @@ class Journal:
         """Save the present state as the journal's base, in a child that yields to any other."""
         if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
-        state, chain = self.new_name(), self._chain
+        state = self.new_name()
         self.begin_part(state)
-        if state not in chain.parts:
-            return
-        disk, base = chain.snapshot.disk, files.base_name(chain.snapshot)
-        fields = self._base_fields(snapshot_stamp, state)
 
-        def job(process_id: int, report: Report) -> bool:
-            chunks = self._saver.chunks(report, copy=self._saver.child.copy, fields=fields)
-            try:
-                store(disk, base, _temporary(process_id), chunks)
-            except StoreError as error:
-                self._engine.log("warning", f"The journal cannot be rewritten: {error}")
-                return False
-            return True
-
-        def on_end(end: ChildEnd) -> None:
-            remove_all(disk, [_temporary(child_id)])
-            chain.own(filter(disk.exists, [base]))
-            if end.was_killed:
-                return
-            if end.succeeded:
+        def on_end(failure: str) -> None:
+            if not failure:
                 self._on_base_written(snapshot_stamp, state)
+            elif self.state is State.WRITING:
+                self._chain.postpone_rewrite()  # The parts still have every write.
             else:
-                self._on_rewrite_failed("its rewrite has failed")
+                self._give_up(failure)
 
-        try:
-            child_id = self._saver.child.start_spare(CHILD_TITLE, job, on_end)
-        except OSError as error:
-            self._on_rewrite_failed(f"its rewrite cannot start: {error.strerror}")
+        if state in self._chain.parts:
+            self._new_base(snapshot_stamp, state).write_in_background(on_end)
 
     def rewrite_now(self) -> None:
-        """Replace a failed or damaged journal by a base, while clients wait.
-
-        On a full disk, their writes would have no part to go to. The old files give way to the base
-        only if it then fits.
-        """
+        """Replace a failed or damaged journal by a base, while clients wait."""
         if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
-        state, chain = self.new_name(), self._chain
-        disk, temporary = chain.snapshot.disk, _temporary(self._engine.host.process_id)
-        fields = self._base_fields(snapshot_stamp, state)
-        space = DiskSpace(self._engine.log, [self.expendable])
+        self._stop(self.state)
+        state = self.new_name()
         try:
-            chunks = self._saver.chunks(lambda keys: None, fields=fields)
-            write_temporary(disk, temporary, chunks, space=space)
-            chain.add_part(state, self._notes(), space.write)
-            self.feed.flush_and_sync()  # A base counts only with the part that names it.
-            disk.rename(temporary, files.base_name(chain.snapshot))
-            disk.sync_directory()
+            self._new_base(snapshot_stamp, state).write_now()
         except (OSError, StoreError) as error:
-            remove_all(disk, [temporary])
             self._give_up(f"it cannot be rewritten: {error}")
         else:
             self._on_base_written(snapshot_stamp, state)
@@ -430,24 +397,13 @@ class Journal:
                 return stamp.take(self._chain.snapshot, label_of(*self._chain.snapshot).name)
         return None
 
-    def _base_fields(self, snapshot_stamp: stamp.Stamp, state: str) -> Mapping[str, str]:
-        return {files.AFTER: snapshot_stamp.state, NAME: state} | self._notes()
+    def _new_base(self, snapshot_stamp: stamp.Stamp, state: str) -> Base:
+        return Base(self._saver, self._chain, snapshot_stamp.state, state, self._notes())
 
     def _on_base_written(self, snapshot_stamp: stamp.Stamp, state: str) -> None:
-        chain, base = self._chain, files.base_name(self._chain.snapshot)
-        chain.snapshot.disk.copy_access(chain.snapshot.name, base)
+        chain = self._chain
         self.sync()  # A base counts only with the part that names it.
         if state in chain.parts:
             with self._handling_disk_errors():
-                chain.cut_before(state, base)
+                chain.cut_before(state, files.base_name(chain.snapshot))
                 self._protect(snapshot_stamp)
-
-    def _on_rewrite_failed(self, reason: str) -> None:
-        if self.state is State.WRITING:
-            self._chain.postpone_rewrite()  # The parts still have every write.
-        else:
-            self._give_up(reason)
-
-
-def _temporary(process_id: int) -> str:
-    return f"temp-journal-{process_id}.rdb"

@@ -152,7 +152,7 @@ class StartupGuard:
     def _on_taken_back(self) -> None:
         engine = self._engine
         for session in list(engine.sessions.values()):
-            # BLPOP must not go on waiting for a list that is back.
+            # XREAD must not go on waiting for a stream that is back.
             if session.blocked is not None and not (session.postponed or session.trusted):
                 engine.kill(session)
         self._replication.saver.count_unsaved_change()
