@@ -1,8 +1,9 @@
 """Restart and restore real processes by scripts, and compare the results with Redis 8.8's.
 
-Each case of ``cases.py`` runs where it applies: in a pair, under Sentinel, in a cluster, with TLS
-and ACL users, and with a Redis replica. pyredis has its defaults. Where a case expects other
-results of pyredis than of Redis, docs/restart.md says so. This needs root, for small disks.
+Each case of ``cases.py`` runs where it applies: alone, in a pair, under Sentinel, in a cluster,
+with TLS and ACL users, with a Redis replica, and as an unprivileged user. pyredis has its defaults.
+Where a case expects other results of pyredis than of Redis, docs/reference/startup.md says so.
+This needs root, for small disks and another user.
 """
 
 import argparse
@@ -35,7 +36,7 @@ def run(case: Case, deployment: str, program: str, *, shows_logs: bool) -> bool:
         except (local.ClientError, local.StartError, local.WaitTimeoutError) as error:
             observed, has_passed = str(error), False
         verdict = "" if has_passed else f"  FAILED: expected {expected}"
-        print(f"{case.name:30} {deployment:9} {program:8} {observed}{verdict}", flush=True)
+        print(f"{case.name:34} {deployment:12} {program:8} {observed}{verdict}", flush=True)
         for name, server in stage.servers.items() if shows_logs else ():
             print(f"--- {name}\n{server.read_log()}")
     return has_passed

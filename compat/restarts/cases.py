@@ -11,7 +11,11 @@ NO_CLUSTER = ("pair", "sentinel")  # A cluster node needs its nodes.conf, and ro
 GROUPS = ("pair", "sentinel", "cluster")
 SECURE = ("secure",)  # a pair with TLS and ACL users
 MIXED = ("mixed",)  # a pair whose replica is Redis
-DEPLOYMENTS = (*GROUPS, *SECURE, *MIXED)
+UNPRIVILEGED = ("unprivileged",)  # a pair that does not run as root
+ALONE = ("alone",)
+REPLICATED = (*GROUPS, *SECURE, *MIXED)
+EVERYDAY = (*ALONE, *GROUPS, *UNPRIVILEGED)
+DEPLOYMENTS = (*ALONE, *REPLICATED, *UNPRIVILEGED)
 
 
 class Case(NamedTuple):
@@ -35,21 +39,22 @@ _FLUSH = (
 _NEW_DUMP = "remove c *; alone c; add c big 200 10000; stop c; backup c; "
 _RESTORE = "stop a; restore a dump.rdb; start a; "
 _LOSS = "add a old 5000; kill a; remove a *; start a; look a"
+_UNSAVED = f"{_BOTH}add a old 1; on a SAVE; add a new 1; kill a; "
 _NO_JOURNAL = "start a no-journal; start b; "
 
 CASES = (
     # A mistaken deletion, and the ways back to the snapshot
-    Case("nosave", DEPLOYMENTS, f"{_MISTAKE}nosave a; start a; look a", "old=1000"),
+    Case("nosave", REPLICATED, f"{_MISTAKE}nosave a; start a; look a", "old=1000"),
     Case(
         "kill-undoes-nothing",
         DEPLOYMENTS,
         f"{_MISTAKE}kill a; start a; look a; stop a; files a",
-        "old=10, old=1000",
+        "old=10, old=10",
         "old=1000, old=1000",
     ),
     Case(
         "journal-deleted",
-        DEPLOYMENTS,
+        REPLICATED,
         f"{_MISTAKE}kill a; remove a dump.rdb.journal*; start a; look a",
         "old=1000",
     ),
@@ -59,10 +64,10 @@ CASES = (
         f"{_MISTAKE}nosave a; restore a dump.rdb; start a; look a",
         "old=1000",
     ),
-    Case("snapshot-restored", DEPLOYMENTS, f"{_MISTAKE}{_RESTORE}look a", "old=1000"),
+    Case("snapshot-restored", REPLICATED, f"{_MISTAKE}{_RESTORE}look a", "old=1000"),
     Case(
         "running-folder-restored",
-        DEPLOYMENTS,
+        REPLICATED,
         f"{_BOTH}add a old 100; on a SAVE; backup a; add a new 100; stop a; restore a *; start a; "
         "look a",
         "old=100",
@@ -82,8 +87,153 @@ CASES = (
         "big=200",
         disk="10m",
     ),
+    *(
+        Case(
+            f"restore-after-kill-by-{tool}",
+            EVERYDAY,
+            f"{_MISTAKE}kill a; restore a dump.rdb {tool}; start a; look a",
+            "old=1000",
+        )
+        for tool in ("cp", "cp-a", "mv", "tar")
+    ),
+    *(
+        Case(
+            f"rollback-without-saves-by-{way}",
+            EVERYDAY,
+            "start a no-save; start b no-save; add a old 100; on a SAVE; backup a; on a FLUSHDB; "
+            f"{steps}; start a no-save; look a",
+            "old=100",
+        )
+        for way, steps in (
+            ("nosave", "nosave a"),
+            ("cp", "sleep 1; stop a; restore a dump.rdb cp"),
+        )
+    ),
+    # Resets
+    *(
+        Case(
+            f"young-reset-by-{way}",
+            EVERYDAY,
+            f"{_BOTH}add a old 100; kill a; remove a {pattern}; start a; look a",
+            "empty",
+        )
+        for way, pattern in (("name", "dump.rdb"), ("pattern", "[!.]*.rdb"))
+    ),
+    Case(
+        "flush-between-two-runs",
+        ALONE,
+        "start a; add a old 1; kill a; start a no-save; on a FLUSHALL; stop a; start a; look a",
+        "empty",
+    ),
+    Case(
+        "flush-leaves-nothing",
+        (*GROUPS, *UNPRIVILEGED),
+        f"{_BOTH}add a old 1; on a SAVE; backup a; add a new 1; kill a; restore a dump.rdb; "
+        "start a; add a big 1; kill a; start a; on a FLUSHALL; look a; stop b; stop a; files a; "
+        "files b",
+        "empty, empty, empty",
+    ),
+    Case(
+        "flush-after-a-crash",
+        ALONE,
+        f"{_UNSAVED}start a; on a FLUSHALL; stop a; files a",
+        "empty",
+    ),
+    Case(
+        "git-takes-nothing",
+        (*ALONE, *NO_CLUSTER, *UNPRIVILEGED),
+        f"{_BOTH}add a old 1; kill a; remove a dump.rdb; start a; add a new 1; unignored a",
+        "nothing",
+    ),
+    Case(
+        "files-deleted-while-running",
+        EVERYDAY,
+        f"{_BOTH}add a old 1; remove a dump.rdb*; sleep 2; info a journal_status; add a new 1; "
+        "kill a; start a; look a",
+        "journal_status=paused, empty",
+        "journal_status=none, empty",
+    ),
+    Case(
+        "folder-recreated",
+        ALONE,
+        "start a protected; add a old 1; recreate a; on a SAVE; add a new 1; kill a; start a; "
+        "look a",
+        "new=1 old=1",
+        "old=1",
+    ),
+    # Folders and owners
+    *(
+        Case(
+            f"folder-moved-by-{tool}",
+            EVERYDAY,
+            f"{_UNSAVED}move a {tool}; start a; look a",
+            "new=1 old=1",
+            "old=1",
+        )
+        for tool in ("cp-a", "mv", "tar")
+    ),
+    Case(
+        "folder-copied",
+        ALONE,
+        f"{_UNSAVED}move a cp; start a; look a; files a",
+        "old=1, new=1 old=1",
+        "old=1, old=1",
+    ),
+    Case(
+        "second-server",
+        (*GROUPS, *UNPRIVILEGED),
+        f"share b a; {_BOTH}add a old 100; look a; kill b; add a new 1; kill a; {_BOTH}look a",
+        "old=100, new=1 old=100",
+        "old=100, empty",
+    ),
+    Case(
+        "unreadable-journal",
+        ALONE,
+        f"{_UNSAVED}chmod a 777; chown a dump.rdb; refuse a unprivileged; kill a; chown a; "
+        "start a unprivileged; look a",
+        "unchanged, new=1 old=1",
+        "started, old=1",
+    ),
+    # Memory and space
+    Case(
+        "killed-replica-resumes",
+        (*GROUPS, *UNPRIVILEGED),
+        f"{_BOTH}add a old 100; kill b; add a new 100; start b; look a; info a sync_full",
+        "new=100 old=100, sync_full=1",
+    ),
+    Case(
+        "memory-of-a-start",
+        ALONE,
+        "start a; add a big 800 100000; on a SAVE; add a big 800 100000; add a big 100 100000; "
+        "sleep 1; look a; weigh a; kill a; start a; weigh a; look a",
+        "big=800, no more (*), big=800",
+        disk="600m",
+    ),
+    Case(
+        "replay-without-memory",
+        ALONE,
+        "start a; inflate a 10 30000000; add a new 1; kill a; refuse a little-memory; kill a; "
+        "start a; look a",
+        "unchanged, big=10 new=1",
+        "started, empty",
+    ),
+    Case(
+        "aof-without-memory",
+        ALONE,
+        "start a aof; inflate a 10 30000000; kill a; refuse a aof little-memory; start a aof; "
+        "look a",
+        "unchanged, big=10",
+    ),
+    Case(
+        "overwrites-on-a-small-disk",
+        (*ALONE, *NO_CLUSTER),
+        f"{_BOTH}overwrite a 20 1000000; sleep 3; space a; add a new 1; kill a; start a; look a",
+        "space, big=1 new=1",
+        "space, empty",
+        disk="16m",
+    ),
     # A primary that is rightly empty
-    Case("flush", DEPLOYMENTS, _FLUSH.format(""), "new=1"),
+    Case("flush", REPLICATED, _FLUSH.format(""), "new=1"),
     Case("flush-with-aof", GROUPS, _FLUSH.format("aof"), "new=1"),
     Case(
         "emptied-and-restarted-twice",
@@ -100,7 +250,7 @@ CASES = (
     ),
     Case(
         "snapshot-deleted",
-        DEPLOYMENTS,
+        REPLICATED,
         f"{_BOTH}add a old 100; stop a; remove a dump.rdb; start a; look a",
         "empty",
     ),
@@ -169,11 +319,11 @@ CASES = (
         "lone-crash", PAIR, "start a; add a old 1000; kill a; start a; look a", "old=1000", "empty"
     ),
     Case(
-        "crash", DEPLOYMENTS, f"{_BOTH}add a old 5000; kill a; start a; look a", "old=5000", "empty"
+        "crash", REPLICATED, f"{_BOTH}add a old 5000; kill a; start a; look a", "old=5000", "empty"
     ),
     Case(
         "crash-without-journal",
-        DEPLOYMENTS,
+        REPLICATED,
         f"{_NO_JOURNAL}add a old 5000; kill a; start a no-journal; look a",
         "old=5000",
         "empty",
@@ -218,29 +368,21 @@ CASES = (
         "new=5000 old=10",
         "empty",
     ),
+    # A primary without its folder is a new server
     Case(
         "lost-folder",
         (*NO_CLUSTER, *SECURE),
-        f"{_BOTH}{_LOSS}",
-        "old=5000",
-        "empty",
-    ),
-    # Redis cannot say where its keys are from, so only a failover saves them.
-    Case("lost-folder-of-a-mixed-pair", PAIR, f"start a; start b redis; {_LOSS}", "empty"),
-    Case(
-        "lost-folder-of-a-mixed-group",
-        ("sentinel",),
-        f"start a; start b redis; sleep 2; {_LOSS}",
-        "old=5000",
-        "empty",
+        f"{_BOTH}{_LOSS}; files b",
+        "empty, old=5000",
+        "empty, empty",
     ),
     Case(
-        "lost-folder-and-a-write",
-        PAIR,
-        f"{_BOTH}add a old 100; pause b; kill a; remove a *; start a; add a new 1; resume b; "
-        "look a; stop a; files a",
-        "old=100, new=1 old=100",
-        "new=1, new=1",
+        "import-before-the-replica",
+        (*GROUPS, *UNPRIVILEGED),
+        f"{_BOTH}add a old 100; stop b; stop a; remove a [!n]*; start a; add a new 5000; start b; "
+        "look a; files b",
+        "new=5000, new=5000 old=100",
+        "new=5000, new=5000",
     ),
     # While a primary waits
     Case(

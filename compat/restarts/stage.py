@@ -2,6 +2,7 @@
 
 ``a`` is the primary, and ``b`` and ``c`` are its replicas. They are configured on the command line
 alone, so a restart forgets a failover, as under Compose. In a cluster they are the only shard.
+In the deployment ``alone``, the steps that name ``b`` are left out.
 """
 
 import contextlib
@@ -19,7 +20,7 @@ from pathlib import Path
 import trustme
 
 from compat.environments import redis_server
-from compat.restarts import disks
+from compat.restarts import disks, tools
 from pyredis import local
 from pyredis.local import layout
 from pyredis.protocol.client.blocking import ResponseError, Target
@@ -36,8 +37,17 @@ _OPTIONS = {
     "short-backlog": ("--repl-backlog-ttl", "1"),
     "password": ("--requirepass", _PASSWORD),
     "masterauth": ("--masterauth", _PASSWORD),
+    "protected": ("--enable-protected-configs", "yes"),
     "redis": (),
+    "unprivileged": (),
+    "little-memory": (),
 }
+_NOBODY = 65534
+_WRAPPERS = {
+    "unprivileged": ("setpriv", f"--reuid={_NOBODY}", f"--regid={_NOBODY}", "--clear-groups"),
+    "little-memory": ("prlimit", f"--as={250 << 20}"),
+}
+"""The options that are programs, through which the server is started."""
 
 
 class Stage:
@@ -46,6 +56,7 @@ class Stage:
     def __init__(self, root: Path, deployment: str, disk: str, *, is_redis: bool) -> None:
         self._root, self._deployment, self._is_redis = root, deployment, is_redis
         self._observed: list[str] = []
+        self._peak_kb = 0  # the last result of ``weigh``
         self._timers: list[threading.Timer] = []
         self._sentinel: local.Member | None = None
         self._login = self._make_certificates() if deployment == "secure" else Target()
@@ -59,14 +70,18 @@ class Stage:
             self._folders[spec.name] = self._disks.enter_context(
                 disks.small_disk(root / spec.name / "disk", disk)
             )
+            if deployment == "unprivileged":
+                self.chown(spec.name)
+        root.chmod(0o755)
         if deployment == "cluster":
             for name, node in zip("ab", layout.clustered([self._specs[:2]], 0), strict=True):
-                (self._folders[name] / "nodes.conf").write_text(node.nodes_conf)
+                (self._folders[name] / f"nodes-{name}.conf").write_text(node.nodes_conf)
 
     def play(self, script: str) -> str:
         """Run a script, and return its observations."""
         for verb, *words in map(str.split, script.split(";")):
-            getattr(self, verb)(*words)
+            if self._deployment != "alone" or words[:1] != ["b"]:
+                getattr(self, verb)(*words)
         return ", ".join(self._observed)
 
     def close(self) -> None:
@@ -98,11 +113,20 @@ class Stage:
                 *("masteruser replica", f"masterauth {_PASSWORD}"),
             ]
         if self._deployment == "cluster":
-            lines.append("cluster-enabled yes")
+            lines += ["cluster-enabled yes", f"cluster-config-file nodes-{name}.conf"]
         elif name != "a" and not is_alone:
             lines.append(f"replicaof {local.HOST} {self.servers['a'].port}")
         lines += [f"bind {local.HOST}", "repl-diskless-sync-delay 0"]
         return [word for line in lines for word in f"--{line}".split()]
+
+    def _redis(self, *, is_public: bool) -> str:
+        """Return Redis' program, or a copy outside the home folder, which every user can run."""
+        program, copy = Path(redis_server()), self._root / "redis"
+        if not is_public:
+            return str(program)
+        if not copy.exists():
+            shutil.copytree(program.parents[1], copy, symlinks=True)
+        return str(copy / "bin" / program.name)
 
     # Processes
 
@@ -110,8 +134,11 @@ class Stage:
         """Start a server with these ``_OPTIONS``, and wait only until it answers."""
         server = self.servers[name]
         is_redis = self._is_redis or "redis" in words or (self._deployment, name) == ("mixed", "b")
+        if self._deployment == "unprivileged":
+            words += ("unprivileged",)
         server.command = [
-            *([redis_server()] if is_redis else local.PYREDIS),
+            *(argument for word in words for argument in _WRAPPERS.get(word, ())),
+            *([self._redis(is_public="unprivileged" in words)] if is_redis else local.PYREDIS),
             *("--dir", str(self._folders[name])),
             *self._deployment_options(name, is_alone=is_alone),
             *(each for w in words if not (is_redis and w == "no-journal") for each in _OPTIONS[w]),
@@ -138,8 +165,9 @@ class Stage:
         before = self._contents(name)
         with contextlib.suppress(local.StartError, local.ClientError):
             self.start(name, *words)
-        is_same = self._contents(name) == before
-        is_refused = self.servers[name].wait(5) > 0
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            self.servers[name].popen.wait(2)
+        is_refused, is_same = not self.servers[name].is_up, self._contents(name) == before
         self._observed.append(("unchanged" if is_same else "changed") if is_refused else "started")
 
     def stop(self, name: str) -> None:
@@ -170,6 +198,14 @@ class Stage:
             self.servers[name].resume()
             self._settle()
 
+    def weigh(self, name: str) -> None:
+        """Note a server's peak memory. The second time, observe whether that is higher."""
+        status = Path(f"/proc/{self.servers[name].popen.pid}/status").read_text()
+        before_kb, self._peak_kb = self._peak_kb, int(re.findall(r"VmHWM:\s*(\d+)", status)[0])
+        if before_kb:
+            verdict = "more" if self._peak_kb > before_kb else "no more"
+            self._observed.append(f"{verdict} ({self._peak_kb >> 10} of {before_kb >> 10} MB)")
+
     def sleep(self, duration_s: str) -> None:
         """Let the servers' timers run out."""
         time.sleep(float(duration_s))
@@ -181,7 +217,7 @@ class Stage:
         running = [server for server in self.servers.values() if server.can_answer]
         infos = {str(each.port): each.info("persistence", "replication") for each in running}
         for info in infos.values():
-            if any(info[f] != "0" for f in _BUSY):
+            if any(info[f] != "0" for f in _BUSY) or info.get("journal_status") == "rewriting":
                 return False
             if (primary := infos.get(info.get("master_port", ""))) and not _follows(info, primary):
                 return False
@@ -249,6 +285,16 @@ class Stage:
         values = (random.randbytes(int(size)) if size else "v" for _ in range(int(count)))
         self._write(name, [("SET", _key(batch, n), value) for n, value in enumerate(values)])
 
+    def overwrite(self, name: str, times: str, size: str) -> None:
+        """Write one key again and again, at a pace at which the server's timers run too."""
+        for _ in range(int(times)):
+            self.add(name, "big", "1", size)
+            time.sleep(0.1)
+
+    def inflate(self, name: str, count: str, size: str) -> None:
+        """Create large values by small commands."""
+        self._write(name, [("SETRANGE", _key("big", n), size, "x") for n in range(int(count))])
+
     def drop(self, name: str, batch: str, count: str) -> None:
         """Delete keys, and wait until the replicas have done so too."""
         self._write(name, [("DEL", _key(batch, n)) for n in range(int(count))])
@@ -278,11 +324,23 @@ class Stage:
         with self.servers[name].connect() as client:
             self._observed.append(text(client.request(*command)).split()[0])
 
+    def info(self, name: str, field: str) -> None:
+        """Observe a field of INFO."""
+        self._observed.append(f"{field}={self.servers[name].info().get(field, 'none')}")
+
     # Files
+
+    def share(self, name: str, owner: str) -> None:
+        """Let a server use another one's folder from now on."""
+        for path in self._folders[name].iterdir():
+            shutil.copy(path, self._folders[owner])
+        self._folders[name] = self._folders[owner]
 
     def _contents(self, name: str) -> dict[Path, bytes]:
         return {
-            path: path.read_bytes() for path in self._folders[name].rglob("*") if path.is_file()
+            path: path.read_bytes()
+            for path in self._folders[name].rglob("*")
+            if path.is_file() and ".lock" not in path.name
         }
 
     def files(self, name: str) -> None:
@@ -295,10 +353,47 @@ class Stage:
         shutil.rmtree(self._root / "backup", ignore_errors=True)
         shutil.copytree(self._folders[name], self._root / "backup")
 
-    def restore(self, name: str, pattern: str) -> None:
-        """Copy a part of the backup over a folder."""
-        paths = (self._root / "backup").glob(pattern)
-        subprocess.run(["cp", "-a", *paths, self._folders[name]], check=True)
+    def restore(self, name: str, pattern: str, tool: str = "cp-a") -> None:
+        """Put a part of the backup into a folder, in one of the ways of ``tools.py``."""
+        backup = self._root / "backup"
+        tools.bring(backup, (path.name for path in backup.glob(pattern)), self._folders[name], tool)
+        if self._deployment == "unprivileged":  # That user would have made the copies.
+            for path in backup.glob(pattern):
+                self.chown(name, path.name)
+
+    def move(self, name: str, tool: str) -> None:
+        """Bring a whole folder to a new place."""
+        tools.move(self._folders[name], tool)
+        if self._deployment == "unprivileged":
+            self.chown(name)
+
+    def chown(self, name: str, entry: str = "") -> None:
+        """Give a folder with all its files, or one entry of it, to the unprivileged user."""
+        owner = f"{_NOBODY}:{_NOBODY}"
+        subprocess.run(["chown", "-R", owner, self._folders[name] / entry], check=True)
+
+    def chmod(self, name: str, mode: str, entry: str = "") -> None:
+        """Change the mode of a folder, or of one entry of it."""
+        (self._folders[name] / entry).chmod(int(mode, 8))
+
+    def recreate(self, name: str) -> None:
+        """Delete the folder of a running server, create it again, and tell the server."""
+        shutil.rmtree(self._folders[name])
+        self._folders[name].mkdir()
+        self.on(name, "CONFIG", "SET", "dir", str(self._folders[name]))
+
+    def unignored(self, name: str) -> None:
+        """Observe what ``git add .`` would take, if the endings of Redis' files are ignored."""
+        git = ["git", f"--git-dir={self._root / 'git'}", "--work-tree=."]
+        subprocess.run([*git, "init", "--quiet"], cwd=self._folders[name], check=True)
+        listing = [*git, "ls-files", "--others", "--exclude-standard", "-x*.rdb", "-x*.aof"]
+        names = subprocess.check_output(listing, cwd=self._folders[name], text=True).split()
+        self._observed.append(" ".join(names) or "nothing")
+
+    def space(self, name: str) -> None:
+        """Observe whether half of the disk is free."""
+        usage = shutil.disk_usage(self._folders[name])
+        self._observed.append("space" if usage.free > usage.total / 2 else "no space")
 
     def remove(self, name: str, pattern: str) -> None:
         """Delete files and folders."""

@@ -1,11 +1,17 @@
 """A sample of the restarts, crashes and restores of ``tests.soak restarts``, in the simulator."""
 
+import subprocess
+import sys
+from pathlib import Path
+
 import pytest
 
 from tests.soak.planted.restarts import DEFECTS
 from tests.soak.restarts.search import Result, crash_points, run, with_crashes
 from tests.soak.restarts.steps import generate, parse, show
+from tests.soak.restarts.waivers import MANUAL, Waiver
 
+ROOT = Path(__file__).parents[2]
 SAVED = "start a; write; save a; write; "
 PAIR = "start a; start b; write; "
 
@@ -88,8 +94,10 @@ def test_a_sequence_that_once_failed(seed: int, text: str) -> None:
 SHOWN_BY = {
     "late-journal": "start a; write; write; kill a; start a",
     "one-part": f"{SAVED}crash a; save a; start a",
-    "any-snapshot": f"{SAVED}backup a; kill a; remove a dumps; start a; write; kill a; "
-    "restore a snapshot; start a",
+    "any-copy": f"{SAVED}backup a; kill a; restore a snapshot cp-a; start a",
+    "touchy-stamp": f"{SAVED}kill a; chown a; start a",
+    "journal-not-kept": f"{SAVED}kill a; remove a snapshot; start a",
+    "copies-stay": f"{SAVED}kill a; remove a snapshot; start a; flush",
     "journal-stays": "start a; write; nosave a; start a",
     "nothing-kept": f"{PAIR}nosave a; start a",
     "pings-count": "start a aof; start b; write; stop a; start a aof",
@@ -104,3 +112,25 @@ def test_the_judge_sees_a_planted_defect(name: str) -> None:
     with DEFECTS[name]():
         failed = next(each for each in crash_points(steps) if each.violation)
     assert_passes(run(failed.steps))
+
+
+@pytest.mark.parametrize("waiver", Waiver, ids=lambda waiver: waiver.name)
+def test_a_waiver_is_needed_by_its_sequence(waiver: Waiver) -> None:
+    result = run(parse(waiver.value.sequence), waiver.value.seed)
+    assert_passes(result)
+    assert result.waivers[waiver]
+    assert result.served == waiver.value.on_pyredis
+
+
+def test_the_manual_states_the_limit_of_each_waiver() -> None:
+    manual = " ".join((ROOT / MANUAL).read_text("utf-8").split())
+    assert [waiver.name for waiver in Waiver if waiver.value.limit not in manual] == []
+
+
+@pytest.mark.root("The servers get small disks")
+@pytest.mark.linux("The disks are mounted in a namespace")
+@pytest.mark.usefixtures("reference_server")
+def test_redis_gives_the_recorded_result_of_each_waiver() -> None:
+    command = [sys.executable, "-m", "tests.soak", "restarts", "--waivers"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stdout + done.stderr

@@ -4,25 +4,26 @@ from functools import partial
 from unittest.mock import patch
 
 from pyredis.persistence.data_files import DataFiles
-from pyredis.persistence.journal import files
+from pyredis.persistence.journal import files, stamp
 from pyredis.persistence.journal.journal import Journal
-from pyredis.persistence.kept import remove_all
-from pyredis.persistence.labels import ABSENT
+from pyredis.persistence.kept import Kept, remove_all
 from pyredis.replication import positions
-from pyredis.replication.guard.machine import Guard
+from pyredis.replication.guard.machine import TRANSITIONS, State, Trigger
 
-_begin_part, _finish, _chain = Journal.begin_part, Journal.finish, files.chain
+_begin_part, _finish, _is_valid = Journal.begin_part, Journal.finish, stamp.is_valid
 
 
 def _begin_only_part(journal: Journal, name: str) -> None:
-    earlier = list(journal._parts.values())
+    earlier = list(journal._chain.parts.values())
     _begin_part(journal, name)
     if earlier:
-        remove_all(journal._snapshot.disk, earlier)
+        remove_all(journal._chain.snapshot.disk, earlier)
 
 
-def _chain_of_any_snapshot(snapshot, name):
-    return _chain(snapshot, name) or _chain(snapshot, ABSENT)
+def _is_untouched(snapshot, state):
+    name = files.stamp_name(snapshot)
+    is_touched = snapshot.disk.exists(name) and len(set(snapshot.disk.times(name))) > 1
+    return _is_valid(snapshot, state) and not is_touched
 
 
 DEFECTS = {
@@ -30,8 +31,14 @@ DEFECTS = {
     "late-journal": partial(patch.object, Journal, "flush", lambda _: None),
     # The journal's earlier parts go when a save begins. Only a crash during that save shows it.
     "one-part": partial(patch.object, Journal, "begin_part", _begin_only_part),
-    # A journal that began without a snapshot is replayed on a restored one.
-    "any-snapshot": partial(patch.object, files, "chain", _chain_of_any_snapshot),
+    # A journal is replayed on a restored copy of its snapshot.
+    "any-copy": partial(patch.object, stamp, "is_valid", lambda *_: True),
+    # A new owner of the folder, or a copy of it, counts as a restore.
+    "touchy-stamp": partial(patch.object, stamp, "is_valid", _is_untouched),
+    # A journal that is not loaded is deleted without a copy.
+    "journal-not-kept": partial(patch.object, DataFiles, "_keep_journal", lambda *_: True),
+    # FLUSHALL leaves the copies.
+    "copies-stay": partial(patch.object, Kept, "clear", lambda _: None),
     # SHUTDOWN NOSAVE leaves the journal.
     "journal-stays": partial(
         patch.object, Journal, "finish", lambda journal, removes: _finish(journal, removes=False)
@@ -41,5 +48,7 @@ DEFECTS = {
     # A PING advances the position, so a replica seems to have other data.
     "pings-count": partial(patch.object, positions, "end_of_writes", len),
     # A late replica undoes the writes of clients.
-    "guard-stays-open": partial(patch.object, Guard, "_is_too_late", lambda _: False),
+    "guard-stays-open": partial(
+        patch.dict, TRANSITIONS[State.WATCHING], {Trigger.WRITE: State.WATCHING}
+    ),
 }

@@ -16,10 +16,18 @@ from pyredis.lab.simulator import reduced_gc
 from pyredis.tools.lab.arguments import seed_range
 from tests.soak.planted.restarts import DEFECTS
 from tests.soak.restarts.processes import Processes
-from tests.soak.restarts.rules import Excuse
-from tests.soak.restarts.search import MakeMachines, Result, find_defect, run, shrink, with_crashes
+from tests.soak.restarts.search import (
+    MakeMachines,
+    Result,
+    find_defect,
+    run,
+    shrink,
+    with_crashes,
+    with_kills,
+)
 from tests.soak.restarts.simulated import Simulated
 from tests.soak.restarts.steps import generate, parse, show
+from tests.soak.restarts.waivers import Waiver
 
 PROGRAM = "python -m tests.soak restarts"
 MACHINES: dict[str, MakeMachines] = {
@@ -38,15 +46,15 @@ def results(on: str, options: argparse.Namespace) -> Iterator[Result]:
         if options.crashes:
             yield from with_crashes(seed)
         else:
-            yield run(generate(seed, has_power_cuts=on == "simulator"), seed, MACHINES[on])
+            yield run(generate(seed, is_simulated=on == "simulator"), seed, MACHINES[on])
 
 
 def search(on: str, options: argparse.Namespace) -> bool:
     """Print the failures and the figures of one kind of machine. Return whether all passed."""
-    total, excuses, broken, shown = 0, Counter[Excuse](), Counter[str](), set()
+    total, waivers, broken, shown = 0, Counter[Waiver](), Counter[str](), set()
     for result in results(on, options):
         total += 1
-        excuses += result.excuses
+        waivers += result.waivers
         if not result.violation:
             continue
         broken[result.violation.rule] += 1
@@ -59,8 +67,8 @@ def search(on: str, options: argparse.Namespace) -> bool:
             print(f"FAILED: {result.violation}")
             seeds = f"{result.seed}..{result.seed}"
             print(f"  {PROGRAM} --on {on} --seeds {seeds} --replay '{text}'", flush=True)
-    for excuse, count in excuses.most_common():
-        print(f"excused {count} times: {excuse}")
+    for waiver in Waiver:
+        print(f"waived {waivers[waiver]} times: {waiver.name}: {waiver.value.limit}")
     for rule, count in broken.most_common():
         print(f"broken {count} times: {rule}")
     print(f"{on}: {total} sequences, {broken.total()} failed", flush=True)
@@ -81,6 +89,19 @@ def search_defects(seeds: Sequence[int]) -> bool:
     return not missed
 
 
+def compare_waivers() -> bool:
+    """Run each waiver's sequence on Redis. Return whether all results are the recorded ones."""
+    differing = 0
+    for waiver in Waiver:
+        row = waiver.value
+        result = run(with_kills(parse(row.sequence)), row.seed, MACHINES["redis"])
+        found = result.violation or result.served
+        differing += found != row.on_redis
+        verdict = "" if found == row.on_redis else f"  FAILED: {row.on_redis} is recorded"
+        print(f"{waiver.name:16} pyredis {row.on_pyredis:14} Redis {found}{verdict}", flush=True)
+    return not differing
+
+
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command, and return its exit status."""
     parser = argparse.ArgumentParser(PROGRAM, description=__doc__)
@@ -98,7 +119,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--shrink", type=int, default=20, metavar="N", help="show the first N simulated failures"
     )
     parser.add_argument("--planted", action="store_true", help="find defects that are planted")
+    parser.add_argument(
+        "--waivers", action="store_true", help="run the waivers' sequences on Redis; needs root"
+    )
     options = parser.parse_args(arguments)
+    if options.waivers:
+        hide_mounts()
+        return 0 if compare_waivers() else 1
     if options.on != ["simulator"]:
         if options.crashes:
             parser.error("--crashes needs the simulator")

@@ -1,49 +1,26 @@
 """Performs each kind of step on the machines, and tells the model what to expect of it."""
 
 from dataclasses import replace
-from typing import Protocol
 
-from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply
+from pyredis.protocol.client.replies import NO_ANSWER, Failure
 from tests.soak.restarts import files as folder
-from tests.soak.restarts.files import AOF, EMPTY, JOURNAL, SNAPSHOT, Data, Files
-from tests.soak.restarts.model import FSYNC_S, Gap, Journal, Pair, Past, Server, exactly
+from tests.soak.restarts.files import EMPTY, SNAPSHOT, Data
+from tests.soak.restarts.habits import Habits
+from tests.soak.restarts.machines import GUEST, Machines
+from tests.soak.restarts.model import FSYNC_S, Journal, Pair, Server, exactly
 from tests.soak.restarts.rules import Rule, ViolationError
-from tests.soak.restarts.steps import AS_REDIS, SETTINGS, Step
-
-_PARTS = {
-    "snapshot": lambda name: name == SNAPSHOT,
-    "journal": lambda name: name.startswith(JOURNAL),
-    "dumps": lambda name: name.startswith(SNAPSHOT),
-    "aof": lambda name: name.startswith(AOF),
-    "folder": lambda name: True,
-    "overlay": lambda name: True,
-}
+from tests.soak.restarts.steps import AS_REDIS, FILE_VERBS, SETTINGS, Step
+from tests.soak.restarts.waivers import Waiver
 
 
-class Machines(Protocol):
-    """Two machines, each with a folder and at most one server process.
-
-    ``ask`` returns ``NO_ANSWER`` if the process ends first. ``has_crashed`` ends ``crash_at``.
-    """
-
-    is_redis: bool
-    now_s: float
-
-    def start(self, name: str, directives: dict[str, str]) -> None: ...
-    def is_up(self, name: str) -> bool: ...
-    def address(self, name: str) -> tuple[str, int]: ...
-    def ask(self, name: str, *words: str | bytes | int) -> Reply: ...
-    def wait(self, duration_s: float) -> None: ...
-    def kill(self, name: str) -> None: ...
-    def cut(self, name: str) -> None: ...
-    def crash_at(self, name: str, operation: int, *, is_cut: bool) -> None: ...
-    def has_crashed(self, name: str) -> bool: ...
-    def suspend(self, name: str, *, is_suspended: bool) -> None: ...
-    def fill(self, name: str, *, is_full: bool) -> None: ...
-    def files(self, name: str) -> Files: ...
-    def put(self, name: str, files: Files) -> None: ...
-    def log(self, name: str) -> str: ...
-    def close(self) -> None: ...
+def read_data(machines: Machines, name: str) -> Data:
+    """Return what a server serves. Raises ViolationError."""
+    reply = keys = machines.ask(name, "KEYS", "*")
+    if isinstance(keys, list) and keys:
+        reply = machines.ask(name, "MGET", *keys)
+    if not isinstance(reply, list):
+        raise ViolationError(Rule.REFUSED, f"{name} answers a read with {reply}")
+    return folder.as_data(dict(zip(keys, map(int, reply), strict=True)))
 
 
 class Acts:
@@ -53,11 +30,14 @@ class Acts:
         self.machines = machines
         self.pair = pair
         self._keys = 0
-        self._copy: tuple[Files, Past] | None = None  # the latest backup
+        self._habits = Habits(machines, pair)
 
     def perform(self, step: Step, server: Server) -> None:
         """Do what a step says, without waiting for its effects. Raises ViolationError."""
-        getattr(self, f"_{step.verb}")(server, *step.words)
+        if step.verb in FILE_VERBS:
+            getattr(self._habits, step.verb)(server, *step.words)
+        else:
+            getattr(self, f"_{step.verb}")(server, *step.words)
 
     def applies(self, step: Step, server: Server) -> bool:
         """Return whether a step makes sense now."""
@@ -65,11 +45,17 @@ class Acts:
         match step.verb:
             case "start":
                 return not server.is_up
-            case "restore" | "remove":
-                is_free = not server.is_up or step.words == ("snapshot",)
-                return (
-                    is_free and not server.is_full and (step.verb == "remove" or bool(self._copy))
+            case "restore" | "remove" | "move" | "chown" | "chmod":
+                needs_stop = step.verb == "move" or {"aof", "folder", "overlay"} & {*step.words}
+                is_possible = step.verb != "restore" or self._habits.copy
+                is_hindered = (needs_stop and server.is_up) or server.is_full
+                return bool(is_possible) and not is_hindered and not server.is_away
+            case "guest":
+                is_locked = server.saves and "no-protection" not in server.settings
+                is_calm = (
+                    server.is_up and not server.was_full and server.journal is not Journal.PAUSED
                 )
+                return is_calm and (is_locked or self.machines.is_redis)
             case "away" | "back":
                 return replica.is_up and replica.is_away == (step.verb == "back")
             case "failover":
@@ -93,6 +79,8 @@ class Acts:
         may_fail |= self.pair.may_fail_to_sync and "already in progress" in reply
         if not may_fail:
             raise ViolationError(Rule.REFUSED, f"{server.name} answers {words[0]} with {reply}")
+        if server.was_full or self.pair.may_fail_to_sync:  # Otherwise a rewrite is running.
+            self.pair.waivers[Waiver.REFUSED] += 1
         return False
 
     def _change(self, server: Server, data: Data, *words: str) -> bool:
@@ -125,14 +113,12 @@ class Acts:
     def _flush(self, server: Server) -> None:
         if not self._change(server, EMPTY, "FLUSHALL"):
             return
-        if self.machines.is_up(server.name):
-            server.past = replace(server.past, is_lost=False)
-        for each in (server, self.pair.replica) if self.pair.is_linked else (server,):
-            each.must_keep = EMPTY
-            if each.saves and self.machines.is_up(server.name):
-                self._expect_save(each, EMPTY)
-            elif each.saves:
-                each.snapshots.add(EMPTY)
+        for flushed in (server, self.pair.replica) if self.pair.is_linked else (server,):
+            flushed.must_keep = EMPTY
+            if flushed.saves and self.machines.is_up(server.name):
+                self._expect_save(flushed, EMPTY)
+            elif flushed.saves:
+                flushed.snapshots.add(EMPTY)
 
     def _expect_save(self, server: Server, data: Data) -> None:
         if server.is_full or not self.machines.is_up(server.name):
@@ -168,23 +154,22 @@ class Acts:
         ):
             return
         is_done = self.machines.is_up(server.name)
-        if is_done or is_on:  # After a crash, an AOF is judged as one that was on.
+        if is_done or is_on or word != "aof":  # After a crash, an AOF is judged as one that was on.
             server.settings ^= {word}
         if word == "aof":
             server.aofs.add(server.data)
-            server.has_whole_aof = False
             server.may_refuse |= server.was_full
             server.switched_off = (
                 () if is_on else folder.aof_parts(self.machines.files(server.name))
             )
             self.pair.switches.perhaps.setdefault(server.switched_off, set())
-        if word == "no-save" and is_on and is_done:
-            if server.journal is Journal.YES:
-                server.past = replace(server.past, unsaved=())
-            server.journal, server.began_journal = Journal.NO, False
-            server.past = server.past.without_promise()
-        elif not is_on and server.journal is Journal.NO and "no-journal" not in server.settings:
-            server.journal = Journal.PERHAPS
+        if SNAPSHOT not in server.files:  # A journal needs a snapshot to continue.
+            server.snapshots |= {EMPTY, server.data}
+        if is_done or not is_on:
+            had_journal = server.journal is not Journal.NO
+            server.follow_settings()
+            if had_journal and server.journal is Journal.NO:
+                server.past = replace(server.past, unsaved={})
 
     def _unset(self, server: Server, word: str) -> None:
         self._set(server, word, is_on=False)
@@ -209,7 +194,26 @@ class Acts:
             self.pair.release()
         if server.has_aof and any(b"FLUSHALL" in part for part in folder.aof_parts(server.files)):
             server.snapshots.add(EMPTY)  # Redis saves even if it only replays that command.
+        if SNAPSHOT not in server.files and server.journal is not Journal.NO:
+            server.snapshots.add(EMPTY)  # A journal needs a snapshot to continue.
         self.machines.start(server.name, directives)
+
+    def _guest(self, server: Server) -> None:
+        """Expect of a second server in the folder that it starts as on Redis, and harms nobody."""
+        machines, expected = self.machines, folder.snapshot_data(server.files) or EMPTY
+        for _ in range(2):
+            machines.start_guest(server.name)
+            if not machines.is_up(GUEST):
+                raise ViolationError(Rule.REFUSED, "a second server in the folder does not start")
+            if (data := read_data(machines, GUEST)) != expected:
+                raise ViolationError(Rule.ACT, f"a second server serves {sorted(data)}")
+            if "visit" not in data:
+                machines.ask(GUEST, "INCR", "visit")
+            machines.kill(GUEST)
+            if not machines.is_redis:
+                expected |= {"visit"}
+        port = str(machines.address(GUEST)[1])
+        machines.remove(server.name, [path for path in machines.files(server.name) if port in path])
 
     def _stop(self, server: Server) -> None:
         self._command(server, "SHUTDOWN", may_fail=server.was_full)
@@ -262,51 +266,4 @@ class Acts:
             if server.is_up:
                 self._command(server, "REPLICAOF", *target)
             if self.machines.is_up(server.name):
-                server.past = replace(server.past, gap=None, is_lost=False)
-
-    # Files
-
-    def _backup(self, server: Server) -> None:
-        past = server.crashed(server.files, None) if server.is_up else server.past
-        self._copy = server.files, past
-
-    def _restore(self, server: Server, part: str) -> None:
-        assert self._copy
-        files, past = self._copy
-        copied = {name: data for name, data in files.items() if _PARTS[part](name)}
-        if not copied:
-            return
-        own = server.past
-        if part == "folder":
-            is_known = any(name.startswith((SNAPSHOT, AOF, "replication-")) for name in files)
-            server.past = replace(past, is_lost=past.is_lost or not is_known)
-        elif part == "overlay":
-            server.past = Past(
-                own.without_promise().unsaved + past.unsaved,
-                own.bases | past.bases,
-                own.crashed_on | past.crashed_on,
-                Gap.BARE if Gap.BARE in (own.gap, past.gap) else own.gap or past.gap,
-            )
-        left = {n: d for n, d in server.files.items() if part == "overlay" or not _PARTS[part](n)}
-        self._put(server, left | copied, part)
-
-    def _remove(self, server: Server, part: str) -> None:
-        if part == "folder":
-            server.past = Past(is_lost=True)
-        elif part in ("journal", "dumps"):
-            server.past = replace(server.past, unsaved=())
-        if server.past.log == ("journal" if part == "dumps" else part) and not server.past.gap:
-            server.past = replace(server.past, crashed_on=frozenset(), lacks_log=True)
-        self._put(server, {n: d for n, d in server.files.items() if not _PARTS[part](n)}, part)
-
-    def _put(self, server: Server, files: Files, part: str) -> None:
-        if part in ("snapshot", "overlay"):
-            server.past = replace(server.past, is_reset=True)
-        if files != server.files:
-            server.past = replace(server.past, has_act=True)
-            if files or server is self.pair.replica:
-                self.pair.release()
-            self.machines.put(server.name, files)
-        server.files, server.must_keep, server.interrupted = files, EMPTY, None
-        server.snapshots = {folder.snapshot_data(files)}
-        server.aofs = {folder.aof_data(files)}
+                server.past = replace(server.past, gap=None)

@@ -3,6 +3,7 @@
 import functools
 import io
 import re
+from collections.abc import Collection
 
 type Files = dict[str, bytes]
 """The contents of a folder's files, by relative path."""
@@ -57,6 +58,28 @@ def is_aof_damaged(files: Files) -> bool:
 def has_keys(files: Files, keys: Data) -> bool:
     """Return whether somebody could get these keys out of the files, whatever their format."""
     return all(any(key.encode() in content for content in files.values()) for key in keys)
+
+
+def journal_keys(files: Files, outcomes: Collection[Data]) -> Data:
+    """Return the keys that all of these outcomes have, and that the journal's files mention."""
+    journal = {name: data for name, data in files.items() if name.startswith(JOURNAL)}
+    certain = frozenset.intersection(*outcomes) if outcomes else EMPTY
+    return frozenset(key for key in certain if has_keys(journal, frozenset({key})))
+
+
+def with_data(files: Files) -> list[str]:
+    """Return the names of the files that mention any key."""
+    return [name for name, content in files.items() if re.search(rb"key\d\d", content)]
+
+
+def not_ignored(files: Files) -> list[str]:
+    """Return the files that ``git add`` takes, although Redis' own files are ignored."""
+    folders = tuple(name.removesuffix(".gitignore") for name in files if "/.gitignore" in name)
+    return [
+        name
+        for name in files
+        if not name.endswith((".rdb", ".aof")) and not name.startswith((AOF, *folders))
+    ]
 
 
 def foreign(files: Files) -> Files:

@@ -1,26 +1,38 @@
 """Plays a sequence, and after each step compares the servers' replies and files with the model."""
 
-from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
 
 from pyredis.protocol.client.info import parse_info
 from tests.soak.restarts import files as folder
-from tests.soak.restarts.acts import Acts, Machines
+from tests.soak.restarts.acts import Acts, read_data
 from tests.soak.restarts.files import AOF, EMPTY, SNAPSHOT, Data, Files
-from tests.soak.restarts.model import Gap, Outcomes, Pair, Server, exactly, merged
-from tests.soak.restarts.rules import Excuse, Rule, ViolationError
-from tests.soak.restarts.steps import AS_REDIS, Step
+from tests.soak.restarts.habits import read_folder
+from tests.soak.restarts.machines import Machines
+from tests.soak.restarts.model import (
+    Journal,
+    Listing,
+    Outcomes,
+    Pair,
+    Past,
+    Server,
+    exactly,
+    merged,
+)
+from tests.soak.restarts.rules import Rule, ViolationError
+from tests.soak.restarts.steps import AS_REDIS, FILE_VERBS, Step
+from tests.soak.restarts.waivers import Waiver
 
 _SETTLE_S = 30
 _FAILING_SYNC_S = 3  # With a full disk, a replica may never synchronize.
 _BUSY = ("loading", "rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled")
-_NOT_ROUTINE = ("nosave", "kill", "cut", "crash", "fill", "restore", "remove")
-NOT_BY_A_SERVER = ("restore", "remove", "backup", "kill", "cut", "crash", "fill", "away")
+_NOT_ROUTINE = ("nosave", "kill", "cut", "crash", "fill", "restore", "remove", "guest")
+_SWITCHES = (("set", "no-save"), ("unset", "no-save"))
+NOT_BY_A_SERVER = (*FILE_VERBS, "guest", "kill", "cut", "crash", "fill", "away")
 """The verbs during which no server can crash at a disk operation."""
 
 
-def _show(several: Iterable[Data | None]) -> str:
+def show_data(several: Iterable[Data | None]) -> str:
     return " or ".join(sorted("none" if d is None else f"[{' '.join(sorted(d))}]" for d in several))
 
 
@@ -30,7 +42,6 @@ class Judge:
     def __init__(self, machines: Machines) -> None:
         self.machines = machines
         self.pair = Pair()
-        self.excuses: Counter[Excuse] = Counter()
         self.crashes = 0  # that ``crash`` steps have caused
         self._acts = Acts(machines, self.pair)
         self._crash: Step | None = None  # for the next step
@@ -46,9 +57,9 @@ class Judge:
         if step.verb == "crash":
             self._crash = step
             return True
-        for each in pair.servers.values():
-            each.snapshots = {folder.snapshot_data(each.files)}
-            each.aofs = {folder.aof_data(each.files)}
+        for member in pair.servers.values():
+            member.snapshots = {folder.snapshot_data(member.files)}
+            member.aofs = {folder.aof_data(member.files)}
         if crash and step.verb not in NOT_BY_A_SERVER:
             how, operation = crash.words
             self.machines.crash_at(crash.server, int(operation), is_cut=how == "cut")
@@ -59,8 +70,11 @@ class Judge:
             self.crashes += 1
             ends[crash.server] = f"crash {crash.words[0]}"
         self._judge_data(is_linked=is_linked)
-        for each in pair.servers.values():
-            self._judge_folder(each, step, ends.get(each.name, ""))
+        for member in pair.servers.values():
+            self._judge_folder(member, step, ends.get(member.name, ""))
+        if step.verb == "flush" and server.is_up and not server.data:
+            for flushed in (server, pair.replica) if pair.is_linked else (server,):
+                _judge_flush(flushed)
         pair.is_linked = is_linked
         return True
 
@@ -86,6 +100,7 @@ class Judge:
                 return len(infos) == 2
             is_loading = any(info.get("loading") != "0" for info in infos)
             if pair.may_fail_to_sync and not is_loading and waited_s > _FAILING_SYNC_S:
+                pair.waivers[Waiver.REFUSED] += 1
                 return False
             if waited_s > _SETTLE_S:
                 problem = ", ".join(busy) or "the replica does not follow"
@@ -114,9 +129,9 @@ class Judge:
         lost = frozenset.intersection(*own) - primary.data - pair.deleted
         replica.must_keep |= lost
         if lost and pair.has_lost_writes and "no-guard" not in primary.settings:
-            self.excuses[Excuse.LATE_REPLICA] += 1
+            self.pair.waivers[Waiver.LATE_REPLICA] += 1
         for server in (primary, replica):
-            server.past = replace(server.past, gap=None, is_lost=False, has_act=False)
+            server.past = replace(server.past, gap=None, has_act=False)
         pair.owed, pair.has_lost_writes = {}, False
         pair.is_in_step = not primary.was_full
 
@@ -124,26 +139,23 @@ class Judge:
         """Add the replica's data to the primary's outcomes, if it may or must be taken back."""
         pair = self.pair
         primary, past, offered = pair.primary, pair.primary.past, pair.replica.outcomes
-        if "no-guard" in primary.settings or not (past.is_lost or past.gap):
+        if "no-guard" in primary.settings or not past.gap:
             return
         own = primary.outcomes
         taken: Outcomes = {}
         for data in offered:
-            if past.is_lost:
-                taken[data] = Excuse.LOST_FOLDER
-            elif EMPTY not in own and pair.earlier[data].isdisjoint(own):
+            if EMPTY not in own and pair.earlier[data].isdisjoint(own):
                 continue
-            elif not past.has_act:
-                has_returned = data & pair.deleted and data not in pair.owed
-                taken[data] = Excuse.MISSED_DELETION if has_returned else Excuse.NONE
+            if past.has_act:
+                taken[data] = past.gap
             else:
-                taken[data] = Excuse.BARE if past.gap is Gap.BARE else Excuse.REBOOT
+                has_returned = data & pair.deleted and data not in pair.owed
+                taken[data] = Waiver.MISSED_DELETION if has_returned else None
         primary.outcomes = merged(own, taken)
         primary.snapshots.update(taken)
-        is_owed = EMPTY not in offered if past.is_lost else not past.has_act
         are_up = all(map(self.machines.is_up, pair.servers))
-        if is_owed and are_up and offered.keys() <= pair.owed.keys():
-            primary.outcomes = {data: taken.get(data, Excuse.NONE) for data in pair.owed}
+        if not past.has_act and are_up and offered.keys() <= pair.owed.keys():
+            primary.outcomes = {data: taken.get(data) for data in pair.owed}
 
     def _offer_primary(self, *, is_linked: bool) -> None:
         """Expect of the replica what it has got from the primary, or may have got."""
@@ -167,15 +179,15 @@ class Judge:
     def _judge_served(self, server: Server) -> None:
         if server.is_away or not self.machines.is_up(server.name):
             return
-        data = self._read(server)
+        data = read_data(self.machines, server.name)
         if data not in server.outcomes:
             rule = Rule.ACT if server.past.has_act else Rule.CRASH
             if data.difference(*server.outcomes) & self.pair.deleted:
                 rule = Rule.RETURNED
-            served, expected = _show([data]), _show(server.outcomes)
+            served, expected = show_data([data]), show_data(server.outcomes)
             raise ViolationError(rule, f"{server.name} serves {served}, not {expected}")
-        if excuse := server.outcomes[data]:
-            self.excuses[excuse] += 1
+        if waiver := server.outcomes[data]:
+            self.pair.waivers[waiver] += 1
         if not server.served:
             # Redis would serve these. Only a primary's snapshot is wanted in spite of deletions.
             unserved = server.on_redis() - data
@@ -184,19 +196,11 @@ class Judge:
             server.must_keep = unserved or server.must_keep
         server.observe(data, self.machines.now_s)
 
-    def _read(self, server: Server) -> Data:
-        reply = keys = self.machines.ask(server.name, "KEYS", "*")
-        if isinstance(keys, list) and keys:
-            reply = self.machines.ask(server.name, "MGET", *keys)
-        if not isinstance(reply, list):
-            raise ViolationError(Rule.REFUSED, f"{server.name} answers a read with {reply}")
-        return folder.as_data(dict(zip(keys, map(int, reply), strict=True)))
-
     # What their folders hold
 
     def _judge_folder(self, server: Server, step: Step, end: str) -> None:
         """Judge a server's files. ``end`` is what has ended its process, if that has ended."""
-        files = self.machines.files(server.name)
+        files, listing = read_folder(self.machines, server.name)
         has_ended = server.is_up and not self.machines.is_up(server.name)
         cut_s = None
         if has_ended and end.endswith("cut"):
@@ -217,12 +221,16 @@ class Judge:
             _expect(server, "snapshot", folder.snapshot_data(files), server.snapshots)
             _expect(server, "AOF", folder.aof_data(files), server.aofs)
             if has_ended:
-                self._end(server, files, step, end, cut_s)
-            elif server.is_up and files.get(SNAPSHOT) != server.files.get(SNAPSHOT):
-                server.note_save(files)
+                server.past = _past_after(server, (files, listing), step, end, cut_s)
+                self._end(server, step, is_cut=cut_s is not None)
+            elif server.is_up and listing != server.listing:
+                server.note_save(files, listing)
             self._note_switch(server, files)
-        server.files = files
+        server.files, server.listing = files, listing
+        self._judge_kept(server)
         self._judge_copies(server)
+        if server.is_up and not server.was_full and (names := folder.not_ignored(files)):
+            raise ViolationError(Rule.IGNORED, f"{server.name} has {names}")
 
     def _judge_failed_start(self, server: Server, files: Files) -> None:
         if not (server.has_aof and (server.is_full or folder.is_aof_damaged(server.files))):
@@ -231,38 +239,26 @@ class Judge:
         changed = {
             name
             for name, _ in files.items() ^ server.files.items()
-            if not name.endswith(".lock") and not (server.is_full and name.startswith(AOF))
+            if ".lock" not in name and not (server.is_full and name.startswith(AOF))
         }
         if changed:
             detail = f"a failed start of {server.name} changes {sorted(changed)}"
             raise ViolationError(Rule.DESTROYED, detail)
+        self.pair.waivers[Waiver.REFUSED] += 1
         server.is_up = False
         if server is self.pair.primary:
             self.pair.release()
 
-    def _end(self, server: Server, files: Files, step: Step, end: str, cut_s: float | None) -> None:
+    def _end(self, server: Server, step: Step, *, is_cut: bool) -> None:
         pair = self.pair
-        if end in ("stop", "nosave"):
-            server.past = server.stopped(files, is_nosave=end == "nosave")
-        elif end.startswith(("kill", "cut", "crash")) or server.may_refuse:
-            server.past = server.crashed(files, cut_s)
-            is_ending_journal = step.verb == "nosave" or step.words == ("no-save",)
-            if is_ending_journal or (
-                not server.served and not server.began_journal and server.saves
-            ):
-                server.past = server.past.without_promise()
-            if not server.served:
-                server.interrupted = server.settings, server.outcomes
-        else:
-            raise ViolationError(Rule.REFUSED, f"{server.name} exits")
-        if "no-guard" in server.settings:  # Without a record, a folder without data looks lost.
-            server.past = replace(server.past, is_lost=True)
+        if not server.served:
+            server.interrupted = server.settings, server.outcomes
         if server is pair.primary:
-            is_guarded = all("no-guard" not in each.settings for each in pair.servers.values())
+            is_guarded = all("no-guard" not in member.settings for member in pair.servers.values())
             is_owed = pair.is_in_step and is_guarded and step.verb != "nosave"  # or a crash in it
             pair.owed = server.outcomes if is_owed else {}
             pair.is_in_step = False
-        server.boots += cut_s is not None
+        server.boots += is_cut
         server.is_up = server.is_away = False
 
     def _note_switch(self, server: Server, files: Files) -> None:
@@ -273,13 +269,20 @@ class Judge:
             if server.switched_off and not server.was_full:
                 switches.surely.add((server.switched_off, snapshot))
 
+    def _judge_kept(self, server: Server) -> None:
+        files, keys = server.files, server.must_keep
+        is_off = "no-protection" in server.settings
+        if is_off or folder.has_keys(folder.foreign(files), keys):
+            server.must_keep = EMPTY  # A later copy may take the place of this one.
+        elif not folder.has_keys(files, keys):
+            if server.persists and not server.was_full:
+                detail = f"no file of {server.name} has {show_data([keys])}"
+                raise ViolationError(Rule.DESTROYED, detail)
+            self.pair.waivers[Waiver.NOT_KEPT] += 1
+            server.must_keep = EMPTY
+
     def _judge_copies(self, server: Server) -> None:
         files, others = server.files, folder.foreign(server.files)
-        if not server.keeps or folder.has_keys(others, server.must_keep):
-            server.must_keep = EMPTY
-        if not folder.has_keys(files, server.must_keep):
-            detail = f"no file of {server.name} has {_show([server.must_keep])}"
-            raise ViolationError(Rule.DESTROYED, detail)
         if not self.pair.is_routine:
             return
         copies = [name for name, data in others.items() if b"key" in data or data[:5] == b"REDIS"]
@@ -287,15 +290,43 @@ class Judge:
             copies = [name for name in files if name != SNAPSHOT and not name.startswith(AOF)]
         primary = self.pair.primary
         if copies and server is not primary and primary.settings >= AS_REDIS | {"aof"}:
-            self.excuses[Excuse.REDIS_PRIMARY] += 1
+            self.pair.waivers[Waiver.REDIS_PRIMARY] += 1
             self.pair.is_routine = False
         elif copies:
             raise ViolationError(Rule.COPIES, f"{server.name} has {copies}")
 
 
+def _past_after(
+    server: Server, left: tuple[Files, Listing], step: Step, end: str, cut_s: float | None
+) -> Past:
+    """Return the past of a folder whose server has ended. Raises ViolationError."""
+    files, listing = left
+    if end in ("stop", "nosave"):
+        return server.stopped(listing, is_nosave=end == "nosave")
+    if not (end.startswith(("kill", "cut", "crash")) or server.may_refuse):
+        raise ViolationError(Rule.REFUSED, f"{server.name} exits")
+    past = server.crashed(files, listing, cut_s)
+    ends_journal_at_start = not server.served and server.persists and server.journal is Journal.NO
+    is_switching = step.verb == "nosave" or (step.verb, *step.words) in _SWITCHES
+    if ends_journal_at_start or (is_switching and end.startswith("crash")):
+        return past.waived(Waiver.SWITCHING, files)
+    return past
+
+
+def _judge_flush(server: Server) -> None:
+    """Demand that only those files still have keys in which Redis would leave them too."""
+    if not server.is_up or server.was_full or not server.persists:
+        return
+    if "no-protection" in server.settings:
+        return
+    files = server.files if server.saves else folder.foreign(server.files)
+    if names := [name for name in folder.with_data(files) if not name.startswith((AOF, "temp-"))]:
+        raise ViolationError(Rule.FLUSHED, f"{server.name} has keys in {names}")
+
+
 def _expect(server: Server, what: str, found: Data | None, allowed: set[Data | None]) -> None:
     if found not in allowed:
-        detail = f"the {what} of {server.name} has {_show([found])}, not {_show(allowed)}"
+        detail = f"the {what} of {server.name} has {show_data([found])}, not {show_data(allowed)}"
         raise ViolationError(Rule.DESTROYED, detail)
 
 

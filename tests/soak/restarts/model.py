@@ -1,17 +1,20 @@
-"""What a server may serve after each kind of end, and the limits that excuse it.
+"""What users can expect a server to serve after each kind of end.
 
 The base is Redis: a start loads the snapshot or the AOF, as ``files.py`` reads them. The model adds
-what clients were promised before a crash, and when a replica's data may come back. With the
-settings ``AS_REDIS`` it adds nothing, which runs on Redis confirm.
+three expectations, and ``waivers.py`` has their limits:
 
-Where several outcomes are right, the model lists them, and goes on from the one that was observed.
+1. After a crash, a server with save points has every write that it had acknowledged.
+2. If an operator has since replaced or deleted the snapshot, the start gives Redis' result instead.
+3. A primary whose files may lack writes gets them from its replica, until a client writes.
+
+With the settings ``AS_REDIS`` it adds nothing, which runs on Redis confirm. Where several outcomes
+are right, the model lists them, and goes on from the one that was observed.
 """
 
 import enum
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
-from typing import NamedTuple
 
 from tests.soak.restarts.files import (
     EMPTY,
@@ -22,56 +25,52 @@ from tests.soak.restarts.files import (
     aof_parts,
     snapshot_data,
 )
-from tests.soak.restarts.rules import Excuse
 from tests.soak.restarts.steps import SERVERS
+from tests.soak.restarts.waivers import Waiver
 
 FSYNC_S = 2.2
 """After this time, ``appendfsync everysec`` has made a write durable."""
 
+type Outcomes = dict[Data, Waiver | None]
+"""The data that is acceptable, each with the waiver that it needs."""
 
-type Outcomes = dict[Data, Excuse]
+type Listing = tuple[bytes, int] | None
+"""What an operator can see of a snapshot: its content, and its modification time in seconds."""
 
 
 class Journal(enum.Enum):
-    """Whether a running server owes its clients a journal."""
+    """Whether the manual promises that a running server's journal has every write."""
 
     YES = enum.auto()
-    PERHAPS = enum.auto()
+    PAUSED = enum.auto()
     NO = enum.auto()
 
 
-class Gap(enum.Enum):
-    """Why a server's files may lack writes that a replica has."""
+class Reset(enum.Enum):
+    """Whether an operator has replaced or deleted the snapshot since a server last used it."""
 
-    REBOOT = enum.auto()
-    BARE = enum.auto()  # it had neither a working journal nor a working AOF
-
-
-class Unsaved(NamedTuple):
-    """The data at a crash, which counts as long as the snapshot is one of ``bases``."""
-
-    bases: frozenset[bytes | None]
-    outcomes: Outcomes
-    is_promised: bool  # otherwise the snapshot alone is right too
+    NO = enum.auto()
+    YES = enum.auto()
+    HIDDEN = enum.auto()  # Afterwards all files were touched, or the server kept running.
 
 
 @dataclass(frozen=True)
 class Past:
     """What has happened to a folder. A copy of the folder takes this along."""
 
-    unsaved: tuple[Unsaved, ...] = ()
-    bases: frozenset[bytes | None] = frozenset()  # the last snapshots that its server knew
+    bases: frozenset[Listing] = frozenset()  # the last snapshots that its server knew
+    unsaved: Outcomes = field(default_factory=dict)  # what a crash has left beyond those
+    reset: Reset = Reset.NO
     crashed_on: frozenset[tuple[str, int]] = frozenset()  # the machine, and the number of its boot
-    gap: Gap | None = None
+    gap: Waiver | None = None  # REBOOT or NO_LOG, if the files may lack writes for that reason
     log: str = ""  # "journal" or "aof", if that had every write at the crash
-    lacks_log: bool = False  # an operator has removed that log, and no start has finished since
-    is_lost: bool = False
-    has_act: bool = False  # an operator has decided on its data, and no replica has followed yet
-    is_reset: bool = False  # the snapshot was restored or removed, perhaps without a difference
+    lacks_log: bool = False  # An operator has removed that log, and no start has finished since.
+    has_act: bool = False  # An operator has decided on its data, and no replica has followed yet.
 
-    def without_promise(self) -> Past:
-        """Return this past for a folder whose journal may be gone."""
-        return replace(self, unsaved=tuple(u._replace(is_promised=False) for u in self.unsaved))
+    def waived(self, waiver: Waiver, files: Files) -> Past:
+        """Return this past for a folder in which a start may also find the snapshot alone."""
+        saved = {snapshot_data(files) or EMPTY: waiver}
+        return replace(self, unsaved=merged(saved, self.unsaved)) if self.unsaved else self
 
 
 @dataclass
@@ -83,18 +82,18 @@ class Switches:
 
 
 def merged(*several: Outcomes) -> Outcomes:
-    """Return all outcomes. One that needs no excuse in some way needs none."""
+    """Return all outcomes. One that needs no waiver in some way needs none."""
     result: Outcomes = {}
     for outcomes in several:
-        for data, excuse in outcomes.items():
-            if result.get(data) is not Excuse.NONE:
-                result[data] = excuse
+        for data, waiver in outcomes.items():
+            if data not in result or result[data]:
+                result[data] = waiver
     return result
 
 
 def exactly(*several: Data) -> Outcomes:
-    """Return outcomes that need no excuse."""
-    return dict.fromkeys(several, Excuse.NONE)
+    """Return outcomes that need no waiver."""
+    return dict.fromkeys(several)
 
 
 @dataclass
@@ -103,6 +102,7 @@ class Server:
 
     name: str
     files: Files = field(default_factory=dict)  # after the last step
+    listing: Listing = None  # of the snapshot among them
     past: Past = field(default_factory=Past)
     boots: int = 0
     is_full: bool = False
@@ -113,12 +113,10 @@ class Server:
     away_s: float = 0  # since when
     settings: frozenset[str] = frozenset()
     journal: Journal = Journal.NO
-    began_journal: bool = False  # at its start, and no CONFIG SET has ended it
-    has_whole_aof: bool = False  # since its start
     switched_off: tuple[bytes, ...] = ()  # the AOF that this process has ended
     was_full: bool = False  # while this process ran
     may_refuse: bool = False  # as Redis does after an error of the AOF or a save
-    base: bytes | None = None  # the snapshot that it found or wrote last
+    base: Listing = None  # the snapshot that it found or wrote last
     outcomes: Outcomes = field(default_factory=dict)  # what it may serve after the current step
     snapshots: set[Data | None] = field(default_factory=set)  # what its snapshot may then have
     aofs: set[Data | None] = field(default_factory=set)  # and its AOF, unless that is on
@@ -147,77 +145,77 @@ class Server:
         """Whether it has save points or an AOF."""
         return self.saves or self.has_aof
 
-    @property
-    def keeps(self) -> bool:
-        """Whether it must keep data that loses."""
-        is_able = self.persists and not self.was_full
-        return is_able and "no-protection" not in self.settings
-
     def on_redis(self) -> Data:
         """Return what Redis would load from the folder."""
         return (aof_data if self.has_aof else snapshot_data)(self.files) or EMPTY
 
     def start(self, settings: frozenset[str], switches: Switches) -> None:
         """Begin a process, and set ``outcomes`` to what it may find in its files."""
+        if self.listing not in self.past.bases:
+            self.past = Past(has_act=self.past.has_act)
+        elif self.past.crashed_on - {(self.name, self.boots)}:
+            self.past = replace(self.past, gap=self.past.gap or Waiver.REBOOT)
         self.settings = settings
         self.outcomes = self._loaded(switches)
         if self.interrupted and self.interrupted[0] == settings:
             self.outcomes = self.interrupted[1]
         self.is_up, self.interrupted = True, None
         self.served, self.saved_at, self.switched_off = [], 0, ()
-        self.base = self.files.get(SNAPSHOT)
-        self.began_journal = self.saves and not settings & {"aof", "no-journal"}
-        self.journal = Journal.YES if self.began_journal else Journal.NO
-        self.has_whole_aof = self.has_aof
+        self.base, self.journal = self.listing, Journal.NO
         self.was_full = self.may_refuse = False
+        self.follow_settings()
         if self.is_full:
             self.fill()
-        past, gap = self.past, self.past.gap
-        if past.crashed_on - {(self.name, self.boots)}:
-            gap = gap or Gap.REBOOT
-        is_lost = past.is_lost and EMPTY in self.outcomes
-        self.past = replace(past, gap=gap if self.base in past.bases else None, is_lost=is_lost)
+
+    def follow_settings(self) -> None:
+        """Expect a journal of a server with save points, unless it has always had an AOF."""
+        if self.settings & {"no-save", "no-journal"}:
+            self.journal = Journal.NO
+        elif self.journal is Journal.NO and not self.has_aof:
+            self.journal = Journal.PAUSED if self.was_full else Journal.YES
 
     def _loaded(self, switches: Switches) -> Outcomes:
-        on_redis = exactly(self.on_redis())
-        snapshot = self.files.get(SNAPSHOT)
-        counted = [each for each in self.past.unsaved if self.persists and snapshot in each.bases]
-        unsaved = merged(*(each.outcomes for each in counted))
-        if self.past.is_reset:
-            unsaved = {d: Excuse.NONE if d in on_redis else Excuse.KILL for d in unsaved}
-        ours = unsaved
-        if not counted or not all(each.is_promised for each in counted):
-            ours = merged(exactly(snapshot_data(self.files) or EMPTY), unsaved)
+        on_redis, saved = exactly(self.on_redis()), exactly(snapshot_data(self.files) or EMPTY)
+        unsaved = self.past.unsaved if self.persists else {}
+        if self.past.reset is Reset.NO:
+            recovered = unsaved or saved
+        elif self.past.reset is Reset.HIDDEN:
+            recovered = merged(saved, dict.fromkeys(unsaved, Waiver.UNNOTICED))
+        else:
+            recovered = saved
         if not self.has_aof:
-            return ours
+            return recovered
         if "no-protection" in self.settings:
             return on_redis
-        ours = {data: Excuse.NONE if data in on_redis else Excuse.NO_AOF for data in ours}
-        aof = aof_parts(self.files)
+        recovered = {data: None if data in on_redis else Waiver.NO_AOF for data in recovered}
+        aof, snapshot = aof_parts(self.files), self.files.get(SNAPSHOT)
         if not aof or (aof, snapshot) in switches.surely:
-            return ours
-        if aof in switches.perhaps and (counted or snapshot in switches.perhaps[aof]):
-            return merged(on_redis, ours)
+            return recovered
+        if aof in switches.perhaps and (unsaved or snapshot in switches.perhaps[aof]):
+            return merged(on_redis, recovered)
         return on_redis
 
     def observe(self, data: Data, now_s: float) -> None:
         """Go on from the data that the server was seen to serve."""
         if not self.served:
-            past = self.past.without_promise() if self.persists else self.past
-            unsaved = () if self.began_journal and not self.was_full else past.unsaved
-            self.past = replace(past, unsaved=unsaved, is_reset=False, lacks_log=False)
-        self.served += [(now_s, each) for each in self.passed]
+            self.past = replace(self.past, lacks_log=False)
+            if self.persists and self.was_full:  # It may be unable to move the journal away.
+                self.past = self.past.waived(Waiver.PAUSED, self.files)
+            elif self.persists:
+                self.past = replace(self.past, unsaved={}, reset=Reset.NO)
+        self.served += [(now_s, passed) for passed in self.passed]
         if not self.served or data != self.data:
             self.served.append((now_s, data))
         self.outcomes, self.passed = exactly(data), []
         self.must_keep -= data
 
-    def note_save(self, files: Files) -> None:
+    def note_save(self, files: Files, listing: Listing) -> None:
         """Note that the server has written the snapshot in ``files``."""
-        self.base, saved = files.get(SNAPSHOT), snapshot_data(files)
+        self.base, saved = listing, snapshot_data(files)
+        self.past = replace(self.past, unsaved={}, reset=Reset.NO)
         found = [index for index, (_, data) in enumerate(self.served) if data == saved]
         self.saved_at = found[-1] if found else self.saved_at
-        if self.began_journal and not self.is_full:
+        if self.journal is Journal.PAUSED and not self.is_full:
             self.journal = Journal.YES
 
     def fill(self) -> None:
@@ -225,14 +223,13 @@ class Server:
         self.is_full = True
         if self.is_up:
             self.was_full = True
-            self.has_whole_aof = False
             self.may_refuse |= bool(self.settings & {"aof", "disk-sync"})
             self.pause_journal()
 
     def pause_journal(self) -> None:
         """Note that the journal may lack the next writes."""
         if self.journal is Journal.YES:
-            self.journal = Journal.PERHAPS
+            self.journal = Journal.PAUSED
 
     def at_crash(self, cut_s: float | None, first: int = 0) -> Outcomes:
         """Return what a log of the writes may hold after a kill, or a power cut at ``cut_s``."""
@@ -240,49 +237,53 @@ class Server:
         if cut_s is not None and "always" not in self.settings:
             pairs = pairwise([*self.served[first:], (cut_s, EMPTY)])
             unsynced = [data for (_, data), (end_s, _) in pairs if end_s > cut_s - FSYNC_S]
-        return merged(dict.fromkeys(unsynced, Excuse.POWER_CUT), self.outcomes)
+        return merged(dict.fromkeys(unsynced, Waiver.POWER_CUT), self.outcomes)
 
-    def crashed(self, files: Files, cut_s: float | None) -> Past:
+    def crashed(self, files: Files, listing: Listing, cut_s: float | None) -> Past:
         """Return the past that the folder has if the process ends now, and leaves ``files``."""
-        past = self.past
-        bases = {self.base}
-        if files.get(SNAPSHOT) != self.files.get(SNAPSHOT):
-            bases.add(files.get(SNAPSHOT))
-        unsaved = past.unsaved
+        past, bases = self.past, {self.base}
+        if listing != self.listing:  # The server has saved at the last moment.
+            bases.add(listing)
+            past = replace(past, unsaved={}, reset=Reset.NO)
         if self.journal is not Journal.NO:
-            outcomes = self.at_crash(cut_s, self.saved_at)
-            if self.journal is Journal.PERHAPS:
-                earlier = (data for _, data in self.served[self.saved_at :])
-                outcomes = merged(dict.fromkeys(earlier, Excuse.PAUSED), outcomes)
-            unsaved += (Unsaved(frozenset(bases), outcomes, self.journal is Journal.YES),)
-        log = "journal" if self.journal is Journal.YES else "aof" if self.has_whole_aof else ""
-        gap = Gap.REBOOT if past.lacks_log else past.gap  # A new log hides that the old one went.
+            past = replace(past, unsaved=self.at_crash(cut_s, self.saved_at))
+        if self.journal is Journal.PAUSED:
+            earlier = {data: Waiver.PAUSED for _, data in self.served[self.saved_at :]}
+            past = replace(past, unsaved=merged(earlier, past.unsaved)).waived(Waiver.PAUSED, files)
+        log = "aof" if self.has_aof and not self.was_full else ""
+        if self.journal is Journal.YES:
+            log = "journal"
+        gap = (
+            Waiver.REBOOT if past.lacks_log else past.gap
+        )  # A new log hides that the old one went.
         return replace(
             past,
-            unsaved=unsaved,
             bases=frozenset(bases),
             crashed_on=frozenset({(self.name, self.boots)}),
-            gap=gap if log else Gap.BARE,
+            gap=gap if log else Waiver.NO_LOG,
             log=log if self.served else past.log,
         )
 
-    def stopped(self, files: Files, *, is_nosave: bool) -> Past:
+    def stopped(self, listing: Listing, *, is_nosave: bool) -> Past:
         """Return the past that the folder has after an orderly stop."""
-        past = replace(self.past, bases=frozenset({files.get(SNAPSHOT)}), crashed_on=frozenset())
-        if self.saves:
-            past = replace(past, unsaved=())
-        elif not self.has_aof or self.was_full:
-            past = replace(past, gap=Gap.BARE, bases=past.bases | {self.base})
-        return replace(past, has_act=True) if is_nosave else past
+        past = replace(self.past, bases=frozenset({listing}), crashed_on=frozenset())
+        if self.saves or listing != self.base:
+            past = replace(past, unsaved={}, reset=Reset.NO)
+        if is_nosave:
+            past = replace(past, has_act=True)
+            if not self.was_full:  # Otherwise the server cannot note that the stop was deliberate.
+                return replace(past, gap=None)
+        if not self.saves and (not self.has_aof or self.was_full):
+            past = replace(past, gap=Waiver.NO_LOG, bases=past.bases | {self.base})
+        return past
 
     def forget(self, keys: Data) -> None:
         """Note that clients have deleted keys, which no earlier journal may bring back."""
-        unsaved = []
-        for each in self.past.unsaved:
-            revived = keys - (snapshot_data(self.files) or EMPTY)
-            left = {data: excuse for data, excuse in each.outcomes.items() if not data & revived}
-            unsaved.append(Unsaved(each.bases, left, each.is_promised and left == each.outcomes))
-        self.past = replace(self.past, unsaved=tuple(unsaved))
+        saved = snapshot_data(self.files) or EMPTY
+        unsaved = self.past.unsaved
+        left = {data: waiver for data, waiver in unsaved.items() if not data & (keys - saved)}
+        if left != unsaved:
+            self.past = replace(self.past, unsaved=merged(exactly(saved), left))
 
 
 class Pair:
@@ -292,13 +293,14 @@ class Pair:
         self.servers = {name: Server(name) for name in SERVERS}
         self.primary, self.replica = self.servers.values()
         self.switches = Switches()
+        self.waivers: Counter[Waiver] = Counter()  # how often each was needed
         self.deleted: set[str] = set()  # by clients, ever
         self.earlier: defaultdict[Data, set[Data]] = defaultdict(set)  # what has led to some data
         self.is_routine = True
         self.is_linked = False  # after the last step
-        self.is_in_step = False  # the replica has got every write of the running primary
+        self.is_in_step = False  # The replica has got every write of the running primary.
         self.owed: Outcomes = {}  # the primary's data at its end, if the replica was in step
-        self.has_lost_writes = False  # a client has written before the replica could answer
+        self.has_lost_writes = False  # A client has written before the replica could answer.
 
     @property
     def may_fail_to_sync(self) -> bool:

@@ -5,13 +5,15 @@ import shutil
 import subprocess
 import tempfile
 import time
+from collections.abc import Collection
 from pathlib import Path
 
-from compat.restarts import disks
+from compat.restarts import disks, tools
 from pyredis import local
 from pyredis.protocol.client.blocking import Target, TransportError
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
 from tests.soak.restarts.files import Files
+from tests.soak.restarts.machines import GUEST
 from tests.soak.restarts.rules import Rule, ViolationError
 from tests.soak.restarts.steps import SERVERS
 
@@ -26,10 +28,11 @@ class Processes:
         self._program = program
         self._resources = contextlib.ExitStack()
         root = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="pyredis-")))
-        self._servers, self._folders = {}, {}
+        self._servers, self._folders, self._backup = {}, {}, root / "backup"
         for name in SERVERS:
             disk = disks.small_disk(root / name / "disk", "2m")
             self._folders[name] = self._resources.enter_context(disk)
+        for name in (*SERVERS, GUEST):
             target = Target(local.HOST, local.free_port())
             self._servers[name] = local.Process((), target, root / name, name)
             self._resources.callback(self._servers[name].close)
@@ -48,6 +51,12 @@ class Processes:
         with contextlib.suppress(local.StartError):  # The judge sees that it is down.
             server.launch()
             local.wait_until(lambda: server.is_ready(may_be_loading=True), 60, f"{name} answers")
+
+    def start_guest(self, name: str) -> None:
+        self._folders[GUEST] = self._folders[name]
+        self.start(GUEST, {})
+        with contextlib.suppress(local.StartError):
+            self._servers[GUEST].wait_until_ready()
 
     def is_up(self, name: str) -> bool:
         return self._servers[name].is_up
@@ -93,16 +102,33 @@ class Processes:
                 files[str(path.relative_to(folder))] = path.read_bytes()
         return files
 
-    def put(self, name: str, files: Files) -> None:
-        folder, old = self._folders[name], self.files(name)
-        for gone in old.keys() - files.keys():
-            (folder / gone).unlink()
-        for each, content in files.items() - old.items():
-            (folder / each).parent.mkdir(parents=True, exist_ok=True)
-            (folder / each).write_bytes(content)
-        for path in folder.iterdir():
-            if path.is_dir() and not any(each.startswith(f"{path.name}/") for each in files):
-                shutil.rmtree(path)
+    def modified_s(self, name: str, path: str) -> int:
+        return int((self._folders[name] / path).stat().st_mtime)
+
+    def back_up(self, name: str) -> Files:
+        files = None
+        while files != (again := self.files(name)):  # A rewrite can begin at any time.
+            files = again
+            shutil.rmtree(self._backup, ignore_errors=True)
+            subprocess.run(["cp", "-a", self._folders[name], self._backup], check=False)
+        return again
+
+    def restore(self, name: str, paths: Collection[str], tool: str) -> None:
+        tools.bring(self._backup, paths, self._folders[name], tool)
+
+    def remove(self, name: str, paths: Collection[str]) -> None:
+        folder = self._folders[name]
+        for entry in {path.partition("/")[0] for path in paths}:
+            subprocess.run(["rm", "-rf", folder / entry], check=True)
+
+    def move(self, name: str, tool: str) -> None:
+        tools.move(self._folders[name], tool)
+
+    def change_owner(self, name: str) -> None:
+        subprocess.run(["chown", "-R", "nobody", self._folders[name]], check=False)
+
+    def change_mode(self, name: str, path: str) -> None:
+        (self._folders[name] / path).chmod(0o640)
 
     def log(self, name: str) -> str:
         return self._servers[name].read_log()

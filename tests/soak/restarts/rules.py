@@ -1,4 +1,4 @@
-"""The rules by which a sequence is judged, and all that excuses a breach."""
+"""The rules by which a sequence is judged."""
 
 import enum
 
@@ -12,6 +12,8 @@ class Rule(enum.StrEnum):
     RETURNED = "no deleted key returns"
     REFUSED = "routine work is never refused"
     COPIES = "routine work leaves no copies"
+    FLUSHED = "FLUSHALL leaves no data on the disk"
+    IGNORED = "what ignores Redis' files ignores all files"
     DEFECT = "the server has no internal error"
 
 
@@ -21,19 +23,3 @@ class ViolationError(Exception):
     def __init__(self, rule: Rule, detail: str) -> None:
         super().__init__(f"{rule}: {detail}")
         self.rule = rule
-
-
-class Excuse(enum.StrEnum):
-    """Why an outcome may break a rule. Each is a limit or a rule in docs/restart.md."""
-
-    NONE = ""
-    KILL = "kill -9 undoes nothing, even with the latest snapshot restored"
-    POWER_CUT = "a power cut loses what appendfsync allows"
-    REBOOT = "after a power cut, a replica undoes an act that does not show"
-    LOST_FOLDER = "a replica refills a lost folder"
-    BARE = "without journal and AOF, a restore can be undone"
-    LATE_REPLICA = "a late replica's data is only kept"
-    MISSED_DELETION = "a replica that missed a deletion brings the key back"
-    PAUSED = "the journal pauses after a disk error or a diskless load"
-    NO_AOF = "with no AOF or a switched-off one, appendonly yes loads the snapshot"
-    REDIS_PRIMARY = "Redis' AOF notes no position, so a replica keeps a copy"

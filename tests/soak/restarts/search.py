@@ -7,11 +7,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing
 from typing import NamedTuple
 
-from tests.soak.restarts.acts import Machines
-from tests.soak.restarts.judge import NOT_BY_A_SERVER, Judge
-from tests.soak.restarts.rules import Excuse, ViolationError
+from tests.soak.restarts.judge import NOT_BY_A_SERVER, Judge, show_data
+from tests.soak.restarts.machines import Machines
+from tests.soak.restarts.rules import ViolationError
 from tests.soak.restarts.simulated import Simulated
 from tests.soak.restarts.steps import SERVERS, Step, generate
+from tests.soak.restarts.waivers import Waiver
 
 _SEEDS_PER_CRASH = 10  # The crash points of one seed take as long as this many sequences.
 
@@ -25,8 +26,9 @@ class Result(NamedTuple):
     seed: int
     steps: list[Step]
     violation: ViolationError | None
-    excuses: Counter[Excuse]
+    waivers: Counter[Waiver]
     crashes: int
+    served: str  # by the primary, when it was last seen
 
 
 def run(
@@ -52,7 +54,8 @@ def run(
                 _describe(machines, shown, report)
             if violation:
                 break
-    return Result(seed, played, violation, judge.excuses, judge.crashes)
+    served = show_data([judge.pair.primary.data])
+    return Result(seed, played, violation, judge.pair.waivers, judge.crashes, served)
 
 
 def _describe(machines: Machines, shown: dict[str, int], report: Callable[[str], None]) -> None:
@@ -63,6 +66,18 @@ def _describe(machines: Machines, shown: dict[str, int], report: Callable[[str],
         shown[name] = len(lines)
         if files := machines.files(name):
             report(f"    {name} has " + ", ".join(f"{n} ({len(files[n])})" for n in sorted(files)))
+
+
+def with_kills(steps: Sequence[Step]) -> list[Step]:
+    """Return a sequence for real processes, with a kill for each power cut or ``crash`` step."""
+    result, crashing = [], []
+    for step in steps:
+        if step.verb == "crash":
+            crashing = [Step("kill", step.server)]
+            continue
+        result += [step._replace(verb="kill") if step.verb == "cut" else step, *crashing]
+        crashing = []
+    return result
 
 
 def with_crashes(seed: int) -> Iterator[Result]:

@@ -1,5 +1,7 @@
 """The machines in the simulator: whole nodes, with the defaults of a user's server."""
 
+from collections.abc import Collection
+
 from pyredis.config.config import Config, encode
 from pyredis.config.redis_values import REDIS_VALUES
 from pyredis.lab.nodes.node import ProcessState
@@ -10,7 +12,7 @@ from pyredis.lab.world.world import US_PER_S, World
 from pyredis.protocol.client.blocking import to_argv
 from pyredis.protocol.client.replies import NO_ANSWER, Reply
 from pyredis.server.inmemory.disk import PowerCut
-from tests.soak.restarts.files import SNAPSHOT, Files
+from tests.soak.restarts.files import Files
 from tests.soak.restarts.rules import Rule, ViolationError
 from tests.soak.restarts.steps import SERVERS
 
@@ -56,6 +58,7 @@ class Simulated:
             name: _Node(self._world, network, trace, name, number)
             for number, name in enumerate(SERVERS, 1)
         }
+        self._backup: Files = {}
         self._defects: list[str] = []
         for node in self._nodes.values():
             node.on_defect = self._defects.append
@@ -70,6 +73,9 @@ class Simulated:
         text = "".join(f"{key} {value or '""'}\n" for key, value in lines.items())
         node.files.install(node.path, encode(text))
         node.boot()
+
+    def start_guest(self, name: str) -> None:
+        raise NotImplementedError("a simulated machine runs one server")
 
     def is_up(self, name: str) -> bool:
         return self._nodes[name].state is not ProcessState.DOWN
@@ -124,20 +130,51 @@ class Simulated:
     def files(self, name: str) -> Files:
         return self._nodes[name].disk.files()
 
-    def put(self, name: str, files: Files) -> None:
+    def modified_s(self, name: str, path: str) -> int:
+        return self._nodes[name].disk.times(path)[0] // 10**9
+
+    def back_up(self, name: str) -> Files:
+        self._backup = self.files(name)
+        return self._backup
+
+    def restore(self, name: str, paths: Collection[str], tool: str) -> None:
+        self._bring(name, {path: self._backup[path] for path in paths}, tool)
+
+    def move(self, name: str, tool: str) -> None:
+        if tool != "mv":  # On one disk, that changes none of the folder's files.
+            self._bring(name, self.files(name), tool)
+
+    def _bring(self, name: str, files: Files, tool: str) -> None:
+        disk = self._nodes[name].disk
+        for path, content in sorted(files.items()):
+            modified_ns = None if tool == "cp" else content.modified_ns
+            if not self.is_up(name):
+                disk.put(path, content, modified_ns)
+                continue
+            # ``put`` would detach the files that the server has open.
+            file = disk.create("copy")
+            file.write(content)
+            file.sync()
+            if modified_ns is not None:
+                disk._find("copy").modified_ns = modified_ns
+            disk.rename("copy", path)
+            disk.sync_directory()
+
+    def remove(self, name: str, paths: Collection[str]) -> None:
         disk = self._nodes[name].disk
         if not self.is_up(name):
-            disk.restore(files)
+            disk.restore({path: data for path, data in disk.files().items() if path not in paths})
             return
-        # ``restore`` would detach the files that the server has open.
-        if SNAPSHOT in files:
-            file = disk.create("copy")
-            file.write(files[SNAPSHOT])
-            file.sync()
-            disk.rename("copy", SNAPSHOT)
-        else:
-            disk.remove(SNAPSHOT)
+        for path in paths:
+            disk.remove(path)
         disk.sync_directory()
+
+    def change_owner(self, name: str) -> None:
+        for path in self.files(name):
+            self.change_mode(name, path)
+
+    def change_mode(self, name: str, path: str) -> None:
+        self._nodes[name].disk.change_access(path)
 
     def log(self, name: str) -> str:
         lines = self._nodes[name].lines
