@@ -217,7 +217,8 @@ class Settings:
     daemonize: bool = yes_no(default=False, change=AT_START)
     supervised: Supervision = choice("no", change=AT_START)
     pidfile: str = optional(change=AT_START)
-    dir: str = special(Directory(), "/", change=PROTECTED, not_loading=True)
+    # The same path may lead to a new folder, after the old one was deleted.
+    dir: str = special(Directory(), "/", change=PROTECTED, not_loading=True, always_applied=True)
     databases: int = number(16, 1, 1_000_000, change=AT_START)
     always_show_logo: bool = yes_no(default=False, change=AT_START)
     set_proc_title: bool = yes_no(default=True, change=AT_START)

@@ -10,6 +10,7 @@ import functools
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from pyredis.persistence.journal import stamp
 from pyredis.persistence.journal.journal import Journal, State
 from pyredis.persistence.kept import FOLDER
 from pyredis.persistence.labels import (
@@ -89,7 +90,7 @@ class DataFiles:
         self._saver.engine.log(
             "warning",
             f"The journal is not loaded, because {snapshot.name} has been restored or copied, or "
-            f"the server had moved to another path.{advice if self._config.protect_files else ''}",
+            f"a server has gone on without it.{advice if self._config.protect_files else ''}",
         )
         return True
 
@@ -136,6 +137,16 @@ class DataFiles:
         """Let the AOF and the journal note their exact position, because the data is copied."""
         self._aof.feed.note_position()
         self.journal.note_position()
+
+    def on_flushall(self) -> None:
+        """See to it that data which Redis would not have on its disk cannot come back."""
+        saver, config = self._saver, self._config
+        saver.kept.clear()
+        # A server without save points writes no snapshot now, and has ignored any journal.
+        is_ignored = self._plan is not None and config.protect_files and not config.save
+        if is_ignored and self.journal.foreign_files() and not saver.claims.is_snapshot_foreign():
+            with contextlib.suppress(OSError):
+                stamp.invalidate(saver.place())
 
     def rewrite_journal_if_due(self) -> None:
         """Rewrite the journal, if it needs that."""

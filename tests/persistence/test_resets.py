@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from pyredis.engine.limits import SHORTAGE
+from pyredis.persistence.claims import Claims
 from pyredis.persistence.journal.journal import CHECK_INTERVAL_MS
 from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import Error
@@ -143,6 +144,16 @@ def test_flushall_leaves_the_copies_of_a_server_that_shares_the_folder():
     server = start(start(server), dbfilename="dump-6380.rdb")
     server("FLUSHALL")
     assert info(server, "kept_copies") == "1"
+
+
+@pytest.mark.parametrize(("is_running", "value"), [(False, b"saved"), (True, b"later")])
+def test_a_cache_that_is_flushed_ends_the_journal_unless_its_server_is_running(
+    monkeypatch, is_running, value
+):
+    monkeypatch.setattr(Claims, "is_snapshot_foreign", lambda claims: is_running)
+    server = start(saved_and_changed(), save="")
+    server("FLUSHALL")
+    assert start(server)("GET", "a") == value
 
 
 def test_a_replayed_flushall_deletes_no_copy():

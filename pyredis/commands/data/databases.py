@@ -74,7 +74,7 @@ def flushall(ctx: DataContext, *mode: bytes) -> Reply | Block:
     reply = _flush(ctx, ctx.ks.dbs, mode)
     ctx.node.saver.flushed()
     if not ctx.engine.loading:  # A replayed FLUSHALL is older than the copies that there are now.
-        ctx.node.saver.kept.clear()
+        ctx.node.loader.files.on_flushall()
     ctx.propagate(b"FLUSHALL", *mode)
     return reply
 

@@ -46,7 +46,7 @@ def write(snapshot: RdbFile, stamp: Stamp) -> None:
 
 
 def invalidate(snapshot: RdbFile) -> None:
-    """Note that the server has left this journal, and writes elsewhere. Raises OSError."""
+    """Note that a server has gone on without this journal, so none replays it. Raises OSError."""
     _write(snapshot, {_LEFT: "yes"})
 
 

@@ -103,6 +103,8 @@ class DataLocks(Claims):
     def follow(self) -> None:
         """Lock what the configuration needs, and release former names. Raises ConfigError."""
         config = self._config
+        for path in [path for path in self._held if not os.path.exists(path)]:
+            self._held.pop(path).close()  # A lock on a deleted file keeps nobody out.
         refusal = self.take_snapshot() if config.save else ""
         if config.appendonly:
             refusal = refusal or self.take_aof()
