@@ -94,6 +94,7 @@ class Content(NamedTuple):
     fields: dict[str, Any] | None = None
     topic: str | None = None  # a repetition of the last message with this topic is a heartbeat
     is_major: bool = False
+    terms: dict[str, str] | None = None  # anchors in the glossary, by words of the description
 
 
 class Names(Protocol):

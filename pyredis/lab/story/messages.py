@@ -172,6 +172,8 @@ class MessageRecorder:
             name=content.name,
             fields=content.fields or {},
         )
+        if content.terms:
+            event["terms"] = content.terms
         if request is not None:
             event["reply_to"] = request
         stream.in_flight.append(_InFlight(stream.sent_bytes, event))
@@ -260,10 +262,12 @@ class MessageRecorder:
         kind = reply.partition(" ")[0]
         if kind == "GIVEBACK":
             description = f"asked {stream.receiver} for the data that it had lost (startup-guard)"
-            return Content(kind, description, {"reply": reply}, is_major=True)
+            terms = {"startup-guard": "startup-guard"}
+            return Content(kind, description, {"reply": reply}, is_major=True, terms=terms)
         sync = "partial" if kind == "CONTINUE" else "full"
         description = f"began a {sync} sync of {stream.receiver}"
         reason = self._syncs.take_reason(stream.connection)
         if reason and sync == "full":
             description += f": {reason}"
-        return Content(kind, description, {"reply": reply}, is_major=True)
+        terms = {f"{sync} sync": f"{sync}-resync"}
+        return Content(kind, description, {"reply": reply}, is_major=True, terms=terms)

@@ -163,15 +163,16 @@ function moveEndLine(run, name, time) {
   return { text, short, terms, part: "move", look: "strong" };
 }
 
-/** Return the words for a card whose data has just been lost, replaced or recovered, or undefined. */
+/** Return the tag and its term for a card whose data has just been lost, replaced or recovered. */
 function fateTag(fates) {
   const { change, fields } = fates.findLast((each) => each.change !== "kept") ?? {};
-  return {
-    incomplete: fields?.is_empty ? "came back empty" : "came back incomplete",
-    erased: "data erased",
-    replayed: "journal replayed",
-    "taken-back": "data taken back",
-  }[change];
+  const tags = {
+    incomplete: [fields?.is_empty ? "came back empty" : "came back incomplete"],
+    erased: ["data erased", "full-resync"],
+    replayed: ["journal replayed", "journal"],
+    "taken-back": ["data taken back", "startup-guard"],
+  };
+  return tags[change] ?? [];
 }
 
 const keptLine = (fates) =>
@@ -448,8 +449,9 @@ function dataCard(run, name, state, time) {
   const disputed = run.shows("keys") && run.disputedKey(name, time);
   const fates = run.recentFates(time).filter(({ node }) => node === name);
   const warning = rivals.length
-    ? `${rivals.length > 1 ? rivals.length + 1 : "two"} primaries!`
-    : disputed && "one key, two values!";
+    ? [`${rivals.length > 1 ? rivals.length + 1 : "two"} primaries!`, "split-brain"]
+    : disputed && ["one key, two values!"];
+  const [tag, tagTerm] = warning || (state.pauses_writes ? ["writes paused"] : fateTag(fates));
   return {
     look: role,
     role,
@@ -457,9 +459,9 @@ function dataCard(run, name, state, time) {
     target: primary,
     broken: !(link || syncing) || run.state(primary, time).status === "down",
     isWrong: !!warning,
-    tag: warning || (state.pauses_writes ? "writes paused" : fateTag(fates)),
+    tag,
     tagPart: !warning && state.pauses_writes ? "pause" : undefined,
-    tagTerm: rivals.length ? "split-brain" : undefined,
+    tagTerm,
     corner: epochOf(run, state),
     keys:
       run.shows("keys") &&
