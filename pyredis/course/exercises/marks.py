@@ -12,6 +12,7 @@ from typing import Final, NamedTuple, TypedDict
 from pyredis.course.exercises.model import Exercise
 from pyredis.course.exercises.submission import LocalModule, Module, SubmissionError
 from pyredis.lab.checks.outcome import Outcome, Violation
+from pyredis.lab.scenario.expect import NOTHING_ACKED
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
@@ -268,6 +269,9 @@ def failure_of(outcome: Outcome, text: str, hint: str) -> Feedback:
     if outcome.succeeded:
         return Feedback()
     violation = outcome.violations[0]
+    if violation.unmet is not None and violation.unmet.reason == NOTHING_ACKED:
+        # The author's hint explains a loss, and there has been none.
+        return Feedback(describe(violation), "What keeps the servers from accepting any write?")
     line = text.split("\n")[violation.line - 1] if violation.line else ""
     _, _, comment = line.partition(" # ")
     return Feedback(describe(violation), comment or hint)

@@ -90,7 +90,7 @@ ANSWERS = {
         {
             "long-lag": ("lag 3", "lag 10", "how soon"),
             "all-replicas": ("write 1", "write 2", "still have"),
-            "more-than-all": ("write 1", "write 3", "How many replicas"),
+            "more-than-all": ("write 1", "write 3", "accepting any write"),
             "short-lag": ("lag 3", "lag 1", "once a second"),
         },
     ),
