@@ -59,11 +59,13 @@ def attempt(document: Document, task: Task, lines: Sequence[str], seed: int = PA
         extended = including(scenario, steps)
         run = SettlingRun(extended, seed, kind=runner.kind, keeps_going=True)
         problem, story = _judge(task, run)
-        if problem and story["end"] >= extended.end_us + SETTLING_MAX_US:
-            # The group never settles, for example under a constant lag, so the wait shows nothing.
-            brief = _judge(task, Simulation(extended, seed, kind=runner.kind, keeps_going=True))
-            if brief[0]:
-                problem, story = brief
+        if story["end"] >= extended.end_us + SETTLING_MAX_US:
+            # The group never settles, for example under a constant lag. Unless the wait has
+            # changed the verdict, the student gets the run that ends on time.
+            short_run = Simulation(extended, seed, kind=runner.kind, keeps_going=True)
+            short_problem, short_story = _judge(task, short_run)
+            if bool(short_problem) == bool(problem):
+                problem, story = short_problem, short_story
     story["without"] = list(runner.disabled)
     return {
         "is_solved": not problem,

@@ -266,6 +266,7 @@ def test_a_question_for_a_number_must_reject_a_misconception(lines: str, problem
             "only 1 line",
         ),
         ("timeouts", "load w1 to n1 rate 2 from 2s until 6200ms timeout 400ms counter add", ""),
+        ("timeouts", "load w1 to n1 rate 2 from 2s until 6200ms", "w1 no longer counts"),
     ],
 )
 def test_a_task_is_judged_by_its_goal(lesson: str, lines: str, problem: str) -> None:
