@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
 
 _ANY_SIZE: Final = 1 << 62  # as the parser's limit on the length of an argument: no limit
+_PIECE_COMMANDS: Final = 256  # about a millisecond of ordinary writes
+_PIECE_MIN_BYTES: Final = 8192
 
 
 class BrokenStreamError(Exception):
@@ -46,6 +48,7 @@ class IncomingStream:
         self._incomplete: list[bytes] = []  # fed to the session, but not yet a complete unit
         self._postponed: deque[bytes] = deque()  # received, but not yet fed
         self._incomplete_bytes = self._postponed_bytes = 0
+        self._piece_bytes = _PIECE_MIN_BYTES  # how much the session gets at once
         self._open_multi: object = None  # the transaction with which ``_incomplete`` begins, if any
 
     def open(self, address: Address) -> None:
@@ -126,11 +129,7 @@ class IncomingStream:
                 session.is_preempted = False
                 general.drain(engine, session)
             while self._postponed and not session.closing and not session.is_preempted:
-                piece = self._postponed.popleft()
-                self._postponed_bytes -= len(piece)
-                self._incomplete.append(piece)
-                self._incomplete_bytes += len(piece)
-                engine.feed(session, piece)
+                self._feed_piece(session)
                 if self._postponed and engine.clock_ns() > deadline_ns:
                     break
         finally:
@@ -138,6 +137,23 @@ class IncomingStream:
             engine.ks.ignore_expiry = False
             engine.own_writes.end_stream()
         self._discard_replies(session)
+
+    def _feed_piece(self, session: Session) -> None:
+        """Give the session a few hundred commands, if they are as long as the previous ones.
+
+        The deadline leaves the rest of a piece to the general path, which takes twice as long.
+        """
+        piece = self._postponed.popleft()
+        if len(piece) > self._piece_bytes:
+            self._postponed.appendleft(piece[self._piece_bytes :])
+            piece = piece[: self._piece_bytes]
+        self._postponed_bytes -= len(piece)
+        self._incomplete.append(piece)
+        self._incomplete_bytes += len(piece)
+        requests_before = session.requests
+        self._engine.feed(session, piece)
+        command_bytes = len(piece) // max(1, session.requests - requests_before)
+        self._piece_bytes = max(_PIECE_MIN_BYTES, _PIECE_COMMANDS * command_bytes)
 
     def _discard_replies(self, session: Session) -> None:
         session.out.clear()  # The primary expects no replies.

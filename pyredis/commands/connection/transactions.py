@@ -87,27 +87,22 @@ def exec_(ctx: NodeContext) -> Reply:
                 encode_into(reply, problem, session.resp3)
                 continue
             result = refusal or general.call(engine, session, entry, argv)
-            if _lacked_memory(result) and "readonly" not in entry.spec.flags:
+            if isinstance(result, Error) and _is_unallocated_write(entry, result):
                 refusal = result  # After a COPY that has failed, a DEL would lose data.
-            _append_result(reply, result, resp3=session.resp3)
+            length = len(reply)
+            try:
+                encode_into(reply, result, session.resp3)
+            except MemoryError:  # Only this result is lost, so the transaction goes on.
+                del reply[length:]
+                encode_into(reply, Error(SHORTAGE), session.resp3)
     finally:
         unit.depth -= 1
     return reply
 
 
-def _append_result(reply: Wire, result: Reply, *, resp3: bool) -> None:
-    """Encode one command's result. If it is too large for the memory, the transaction goes on."""
-    length = len(reply)
-    try:
-        encode_into(reply, result, resp3)
-    except MemoryError:
-        del reply[length:]
-        encode_into(reply, Error(SHORTAGE), resp3)
-
-
-def _lacked_memory(result: Reply) -> bool:
-    """Return whether the operating system has refused a command's allocation."""
-    return isinstance(result, Error) and result.text.startswith(SHORTAGE.encode())
+def _is_unallocated_write(entry: Entry, error: Error) -> bool:
+    """Return whether the operating system has refused memory to a command that may write."""
+    return error.text.startswith(SHORTAGE.encode()) and "readonly" not in entry.spec.flags
 
 
 def _require_room_in_indexes(ctx: NodeContext, queue: list[tuple[Entry, list[bytes]]]) -> None:
