@@ -55,6 +55,7 @@ DIFFERENCES: Final = {
     "fakeredis test_numpowby_integer_wraps": "an integer overflow is an error, as in Redis 8.8",
     "fakeredis test_numpowby_integer_overflow": "a command that fails changes none of its matches",
     "redis-py test_vadd_vrem_vsetattr_reply_types": "fails on Redis 8.8, too, with --protocol 3",
+    "fakeredis test_arinfo_slices": "avg-sparse-size is the capacity that Redis has allocated",
     "fakeredis test_uncompressed": "an empty series has the same size in both encodings",
     "fakeredis test_add_ts_close": "needs a round trip within 4 ms, so it fails on a busy machine",
 }

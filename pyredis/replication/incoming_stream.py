@@ -152,8 +152,9 @@ class IncomingStream:
         self._incomplete_bytes += len(piece)
         requests_before = session.requests
         self._engine.feed(session, piece)
-        command_bytes = len(piece) // max(1, session.requests - requests_before)
-        self._piece_bytes = max(_PIECE_MIN_BYTES, _PIECE_COMMANDS * command_bytes)
+        if not session.is_preempted:
+            command_bytes = len(piece) // max(1, session.requests - requests_before)
+            self._piece_bytes = max(_PIECE_MIN_BYTES, _PIECE_COMMANDS * command_bytes)
 
     def _discard_replies(self, session: Session) -> None:
         session.out.clear()  # The primary expects no replies.

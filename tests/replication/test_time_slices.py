@@ -2,10 +2,12 @@
 
 from itertools import count
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 
 from pyredis.base.interfaces.machine import Lost, Received
+from pyredis.engine import general
 from pyredis.engine.budget import TIME_SLICE_NS
 from tests.support.group import Group, Member
 
@@ -81,3 +83,21 @@ def test_slices_and_reads_may_end_anywhere(seed: int) -> None:
     assert below.digest() == replica.digest() == primary.digest()
     assert below.position == replica.position == primary.position
     assert replica.replication.stream.unapplied_bytes == 0
+
+
+def test_a_replica_that_catches_up_runs_most_commands_on_the_hot_path(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    group = Group()
+    primary, replica = group.pair()
+    slow_down(replica, commands_per_slice=2000)
+    wire = group.wire(replica, primary)
+    wire.held = True
+    primary.client.pipeline(*["INCR k"] * 6000)
+    on_general_path = Mock(wraps=general.execute)
+    monkeypatch.setattr(general, "execute", on_general_path)
+    replica.deliver(Received(wire.link, b"".join(wire.down)))
+    wire.down.clear()
+    wire.held = False
+    group.wait_until(lambda: done(replica) == 6000)
+    assert on_general_path.call_count < 1500
