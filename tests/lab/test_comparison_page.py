@@ -128,3 +128,13 @@ def test_the_inspector_covers_neither_run(show: Open, tmp_path: Path, width: int
         is_beside = pane["x"] + pane["width"] <= inspector["x"]
         assert is_beside or pane["y"] + pane["height"] <= inspector["y"]
     assert page.evaluate(UNREADABLE, True) == []
+
+
+def test_a_presentation_of_two_runs_has_all_cards_on_the_screen(show: Open, tmp_path: Path) -> None:
+    text = GROUP.replace("n1 n2 ", "n1 n2 n3 ").replace("config n2", "config {n2,n3}")
+    text = text.replace("s1 s2", "s1 s2 s3") + "set repl-diskless-sync-delay 0\n"
+    page = show(saved(tmp_path, text), saved(tmp_path, text, "--set down-after=2s"))
+    page.set_viewport_size({"width": 1366, "height": 768})
+    click(page, "Present")
+    page.evaluate("() => new Promise(requestAnimationFrame)")
+    assert page.evaluate(UNREADABLE) == []

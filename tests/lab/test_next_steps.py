@@ -137,8 +137,7 @@ def test_a_phone_shows_the_next_step_and_all_of_the_inspector(browser: Any) -> N
         assert 0 <= button.bounding_box()["y"] < 200
         button.tap()
         page.wait_for_selector(".loss")
-        for _ in range(2):
-            click(page, "Inspector")
+        click(page, "Inspector")
         box = page.locator(".inspector").bounding_box()
         assert 0 <= round(box["y"]) < PHONE["viewport"]["height"] - box["height"]
 

@@ -14,8 +14,8 @@ from pyredis.lab.wording import counted, listed
 
 _HINT: Final = "Click a node to kill, pause or cut it off. Each click adds a line to the scenario."
 _NEEDS: Final = (
-    "A loss needs a primary that acknowledges writes which then reach no other server, or a "
-    "primary that restarts without its writes."
+    "A loss needs writes that the final primary lacks: those of a client that is cut off together "
+    "with the old primary, or those that a restart drops and no replica gives back."
 )
 _RAFT_NEEDS: Final = (
     "A leader replies only when a majority has the write on disk, so a loss would need the "

@@ -562,7 +562,13 @@ export class Viewer {
   }
 
   #toggle(key) {
-    this.update({ [key]: !this.view[key], tab: this.view.tab });
+    // An inspector that is open below the screen is wanted, and not in the way.
+    const isBelow =
+      IS_STACKED.matches && this.inspector.element.getBoundingClientRect().top > innerHeight / 2;
+    this.update({
+      [key]: (key === "inspecting" && isBelow) || !this.view[key],
+      tab: this.view.tab,
+    });
   }
 
   #onKey(event) {
