@@ -13,6 +13,8 @@ from compat.module_types import READS, RECORDED, TYPES, comparable
 from pyredis.modules.topk.randomness import random_numbers
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support import new_client
+from tests.support.group import Group
+from tests.support.lines import encode
 from tests.support.simlog import FOLDER, put
 from tests.support.simserver import SimServer
 
@@ -33,6 +35,17 @@ def test_a_file_of_redis_gives_the_same_data(file: str) -> None:
     put(disk, FOLDER + "appendonly.aof.manifest", b"file part seq 1 type b\n")
     server = SimServer(disk)
     assert [comparable(server(*request)) for request in READS] == REPLIES["data"]
+    assert "CRITICAL" not in "".join(server.log)
+
+
+def test_a_replica_follows_a_redis_whose_filter_is_full() -> None:
+    group = Group()
+    primary, replica = group.pair()
+    primary("BF.INSERT", "k", "CAPACITY", 1, "NONSCALING", "ITEMS", "a")
+    assert b"is full" in primary("BF.ADD", "k", "b")
+    primary.engine.propagate_raw(0, encode("BF.ADD k b"))  # as Redis does
+    primary("SET", "later", 1)
+    assert (replica("GET", "later"), primary.info("stats")["sync_full"]) == (b"1", "1")
 
 
 def test_random_numbers_in_batches_are_those_of_the_plain_generator() -> None:
