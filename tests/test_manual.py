@@ -26,7 +26,8 @@ TRANSCRIPTS = {
     "reference/differences.md": (),
     "restart.md": (),
     "switch.md": ("redis-server",),
-    "tools.md": ("curl", "promtool"),
+    "tools.md": ("curl",),
+    "one-server.md": ("openssl",),
     "migrate.md": ("redis-server",),
 }
 
@@ -41,6 +42,22 @@ TRANSCRIPTS = {
 def test_transcripts(name: str, tmp_path: Path) -> None:
     (tmp_path / "deploy").symlink_to(ROOT / "deploy")
     assert run_page((ROOT / "docs" / name).read_text("utf-8"), tmp_path) >= 3
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param("install.md", marks=pytest.mark.needs("bash")),
+        pytest.param("containers.md", marks=pytest.mark.needs("bash")),
+        pytest.param("reference/tools.md", marks=pytest.mark.needs("bash", "promtool")),
+    ],
+)
+def test_the_only_transcript_of_a_page(name: str, tmp_path: Path) -> None:
+    """Other tests read the remaining blocks of these pages, which install or need Docker."""
+    (tmp_path / "deploy").symlink_to(ROOT / "deploy")
+    blocks = code_blocks((ROOT / "docs" / name).read_text("utf-8"))
+    [transcript] = [block for kind, block in blocks if kind == "console"]
+    assert run_page(f"```console\n{transcript}```", tmp_path) >= 1
 
 
 def test_other_output_does_not_match() -> None:

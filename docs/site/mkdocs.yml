@@ -114,6 +114,7 @@ nav:
           - Raft: reference/raft.md
       - Running servers:
           - reference/command-line.md
+          - reference/groups.md
           - reference/tools.md
           - reference/deployments.md
           - reference/platforms.md

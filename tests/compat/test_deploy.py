@@ -20,6 +20,8 @@ FILES = [path for path in DEPLOY.rglob("*") if path.is_file() and path.parent.na
 def test_every_documented_block_is_used_by_a_check(page: str) -> None:
     checks = "".join(path.read_text() for path in (ROOT / "compat/deploy").glob("*.py"))
     for opening in re.findall(r"(?m)^```(.+)$", (ROOT / page).read_text()):
+        if opening == "console":  # tests/test_manual.py runs it
+            continue
         assert opening.startswith(('sh title="', 'yaml title="'))
         assert opening.partition("=")[2] in checks
 

@@ -250,7 +250,8 @@ def test_sentinel_group_is_found_from_any_member(
             assert doctor(member, *login, servers=4) == expected
 
         # The manual's rules suffice. With fewer, the doctor must not claim that no Sentinel exists.
-        [rules] = re.findall(r"`(\+info .*?)`", (ROOT / "docs" / "tools.md").read_text("utf-8"))
+        manual = (ROOT / "docs/reference/tools.md").read_text("utf-8")
+        [rules] = re.findall(r"`doctor` needs `(.*?)`", manual)
         for words, servers in (
             (rules.split(), 4),
             (["+@all", "resetchannels"], 2),

@@ -201,13 +201,29 @@ def test_a_suspended_group_does_not_hinder_another(start: Start) -> None:
         suspended.process.send_signal(signal.SIGCONT)
 
 
+# What the manual shows of one run, and another run prints differently.
+VARYING = re.compile(
+    r"""
+      ^\d\d:\d\d:[\d.]+                        # the time of an event
+    | [\d.]+\ m?s\b                            # a duration
+    | (?<=:)2?6379                             # a port
+    | [1-9][\d,]*(?=\ acknowledged,|\ lost,)   # a number of writes, unless it is 0
+    | \ {3,}\d+\ {3,}\d.*                       # the numbers in a row of the status
+    | (?<=epoch\ )\d | (?<=term\ )\d | (?<=quorum\ )\d(?=/2\ +sentinel)
+    | (?<=\ \ )(all\ Sentinels|sentinel-\d|node-\d(,\ \d)*)$  # who has reported an event
+    | (?<=node-)[23](?!\ +127)                 # the winner of an election
+    """,
+    re.VERBOSE | re.MULTILINE,
+)
+
+
 def sessions() -> list[list[tuple[str, str]]]:
     """Return the commands of the manual with their expected output, for each of its groups."""
     blocks = code_blocks((ROOT / "docs/up.md").read_text())
     found: list[list[tuple[str, str]]] = []
     for command, output in commands("".join(text for kind, text in blocks if kind == "console")):
         found += [[]] if " -d" in command else []
-        found[-1].append((command.removeprefix("pyredis "), output))
+        found[-1].append((command.removeprefix("pyredis "), VARYING.sub("...", output)))
     return found
 
 
@@ -220,17 +236,23 @@ def background(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None
         pyredis_up("stop")
 
 
+def squeezed(text: str) -> str:
+    """Return a text without the padding of its columns, whose widths depend on their contents."""
+    return re.sub(" +", " ", text).lstrip()
+
+
 def prints(capsys: pytest.CaptureFixture[str], command: str, expected: str) -> None:
     """Run a command, and require that its output begins with the expected text.
 
     A command that only reads is repeated until its output matches.
     """
+    pattern = squeezed(expected).rstrip().rstrip(".") + "..."
     is_repeated = re.search("^why|^up logs|^up status| GET | LIST", command)
     deadline_s = time.monotonic() + LIMIT_S
     while True:
         cli.main(command.split(), "pyredis")
         output = "".join(capsys.readouterr())
-        if matches(expected.strip().rstrip(".") + "...", output):
+        if matches(pattern, squeezed(output)):
             return
         if not is_repeated or time.monotonic() > deadline_s:
             pytest.fail(f"$ {command}\n{output}")

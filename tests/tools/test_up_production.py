@@ -83,8 +83,8 @@ def check_that_no_user_lacked_a_right(capsys: Capture, *names: str) -> None:
 @pytest.mark.timeout(300)
 def test_sentinel_group(start: Start, node_project: Path, capsys: Capture) -> None:
     blocks = dict(code_blocks((ROOT / "docs/up.md").read_text()))
-    make, kill, logs = map(shlex.split, blocks["sh"].splitlines())
-    arguments = make[2].removeprefix("ARGS=").removesuffix(" -d").split()
+    up, kill, logs = map(shlex.split, blocks["sh"].splitlines())
+    arguments = [word for word in up[2:] if word != "-d"]
     group = start(*arguments, "--down-after", "3s")
     check_common(group, node_project, capsys)
     cache = Cache(pasted(group, "from redis.")["r"], namespace="n", ttl=60)  # type: ignore[arg-type]
