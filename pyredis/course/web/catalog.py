@@ -133,6 +133,7 @@ class _Converter:
         return [item for node in parent.children for item in self._items(node)]
 
     def _items(self, node: SyntaxTreeNode) -> Tree:
+        target = str(node.attrs.get("href", ""))
         match node.type:
             case "text" | "text_special":
                 return [node.content]
@@ -145,7 +146,7 @@ class _Converter:
                 return [["a", {"href": fragment}, [title]]]
             case "code_inline":
                 return [["code", {}, [node.content]]]
-            case "link" if _LINK.match(target := str(node.attrs["href"])):
+            case "link" if _LINK.match(target):
                 return [["a", {"href": target}, self._tree(node)]]
             case "link" if target.startswith(SCHEME):
                 return [["term", {"anchor": target.removeprefix(SCHEME)}, self._tree(node)]]

@@ -130,8 +130,8 @@ export class DocumentPage {
   /** Going on makes an answer final. So each number typed before that step must have been read. */
   #go(index) {
     if (!this.steps[index]) return;
-    const isUnread = ({ type, block }, at) => {
-      const { answer, typed } = (type === "question" && this.state[block]) || {};
+    const isUnread = (step, at) => {
+      const { answer, typed } = (step.type === "question" && this.state[step.block]) || {};
       return at < index && typed && answer === undefined && !this.#isRevealed(at);
     };
     const unread = index > this.index ? this.steps.findIndex(isUnread) : -1;
