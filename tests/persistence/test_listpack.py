@@ -176,8 +176,3 @@ def test_intset_uses_the_smallest_width(numbers: list[int], width: int) -> None:
 def test_damaged_intset_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="intset"):
         decode_intset(bytes.fromhex(text))
-
-
-@given(st.lists(st.binary(max_size=70) | st.text("-019x", max_size=21).map(str.encode)))
-def test_strings_are_encoded_like_any_entries(strings: list[bytes]) -> None:
-    assert listpack.encode_strings(strings) == listpack.encode_entries(strings)

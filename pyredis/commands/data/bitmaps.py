@@ -8,7 +8,7 @@ For speed, no command loops over the bits or bytes of a string in Python:
   bound the temporary memory, however long the string is. BITOP reads them little-endian, so a
   shorter string is implicitly padded with zeros. BITPOS reads them big-endian, so the
   integer's highest bit is the chunk's first bit.
-* BITCOUNT leaves a megabyte or more to numpy, which uses the processor's instruction for that.
+* BITCOUNT leaves 64 KB or more to numpy, which uses the processor's instruction for that.
 * A bit field of up to 64 bits spans at most nine bytes, which are sliced, shifted and masked.
 
 SETBIT and BITFIELD convert the value to a ``bytearray`` (see ``strings.py``), so later writes cost
@@ -41,7 +41,7 @@ command = CommandGroup("bitmap", acl="bitmap")
 Bytes = bytes | bytearray
 
 _PIECE_BYTES: Final = 1 << 16
-_NUMPY_BYTES_MIN: Final = 1 << 20  # Counting fewer would not repay the import.
+_NUMPY_BYTES_MIN: Final = 1 << 16  # Counting fewer would not repay the import.
 _FIRST_PIECE_BYTES: Final = 16  # a search often ends at once
 _BLANK: Final = {1: bytes(_PIECE_BYTES), 0: b"\xff" * _PIECE_BYTES}
 """For each bit value that BITPOS can search for, a chunk that does not contain it."""

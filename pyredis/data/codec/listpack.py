@@ -82,16 +82,6 @@ def encode_entries(entries: Iterable[Entry]) -> list[bytes]:
     return list(map(encode_entry, entries))
 
 
-def encode_strings(strings: Iterable[bytes]) -> list[bytes]:
-    """Like ``encode_entries``, but without a call for each short string that is no number."""
-    return [
-        text.join(_FRAMES[len(text)])
-        if len(text) < 64 and not text.lstrip(b"-").isdigit()
-        else encode_entry(text)
-        for text in strings
-    ]
-
-
 def encode_entry(entry: Entry) -> bytes:
     """Encode one listpack entry. An int and its decimal string give the same result."""
     if isinstance(entry, int):

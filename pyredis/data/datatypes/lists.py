@@ -25,7 +25,7 @@ _DEQUE_BLOCK: Final = 64  # the elements in one block of a CPython deque
 
 def _encode_list(value: List, encoder: Encoder) -> Iterator[bytes]:
     if type(value.items) is list and listpack.is_portable(value.items):
-        nodes = [_packed_node(listpack.encode_strings(value.items), encoder)]
+        nodes = [_packed_node(listpack.encode_entries(value.items), encoder)]
     else:
         nodes = []
         items = iter(value.items)
@@ -43,7 +43,7 @@ def _list_nodes(items: list[bytes], encoder: Encoder) -> Iterator[bytes]:
             else:
                 yield from _list_nodes(list(run), encoder)
         return
-    entries = listpack.encode_strings(items)
+    entries = listpack.encode_entries(items)
     offsets = list(accumulate(map(len, entries), initial=0))
     start = 0
     while start < len(entries):
