@@ -28,7 +28,9 @@ class Stats:
     def __init__(self, namespace: str, *, is_exported: bool) -> None:
         self._counts: Counter[str] = Counter()
         self._lock = threading.Lock()
-        self._exported = {each: _metric().labels(namespace, each) for each in EVENTS if is_exported}
+        self._exported = {
+            event: _metric().labels(namespace, event) for event in EVENTS if is_exported
+        }
 
     def count(self, event: str) -> None:
         with self._lock:

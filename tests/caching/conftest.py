@@ -8,24 +8,23 @@ from functools import partial
 
 import pytest
 
-from pyredis.caching import AsyncCache, Cache, backend, steps
-from tests.caching.doubles import NOW_MS, Clock, ManualDriver
+from pyredis.caching import AsyncCache, Cache, link, runtime
+from tests.caching.doubles import NOW_MS, Clock, ManualRuntime
 
 
 @pytest.fixture(autouse=True)
 def end_background_jobs(monkeypatch):
     """Keep a cache that a test has not closed from sending commands during later tests."""
-    schedulers, create = [], steps.Scheduler.__init__
+    schedulers, create = [], runtime.Scheduler.__init__
 
-    def register(scheduler, driver, origin):
-        create(scheduler, driver, origin)
-        if not isinstance(driver, steps.TaskDriver):  # those end with their event loop
-            schedulers.append(scheduler)
+    def register(scheduler, *arguments):
+        create(scheduler, *arguments)
+        schedulers.append(scheduler)
 
-    monkeypatch.setattr(steps.Scheduler, "__init__", register)
+    monkeypatch.setattr(runtime.Scheduler, "__init__", register)
     yield
-    for each in schedulers:
-        each.close()
+    for scheduler in schedulers:
+        scheduler.clear()
 
 
 @pytest.fixture
@@ -33,7 +32,7 @@ def clock(monkeypatch):
     """The monotonic clock of the library, which moves only when the test changes ``now``."""
     clock = Clock()
     monkeypatch.setattr("pyredis.caching.clock.now", clock.monotonic)
-    monkeypatch.setattr(backend, "time", clock)
+    monkeypatch.setattr(link, "time", clock)
     return clock
 
 
@@ -51,8 +50,8 @@ def stored(stopped_server):
 
 @pytest.fixture
 def manual(stopped_server, clock, monkeypatch, caplog):
-    """A function that returns a new cache on ``stopped_server``, and its ``ManualDriver``."""
-    monkeypatch.setattr(Cache, "_new_driver", lambda: ManualDriver(clock))
+    """A function that returns a new cache on ``stopped_server``, and its ``ManualRuntime``."""
+    monkeypatch.setattr(Cache, "_new_runtime", lambda: ManualRuntime(clock))
     monkeypatch.setattr(random, "uniform", lambda low, high: (low + high) / 2)
     thread = threading.get_ident()  # a thread of an earlier test may still log its timeout
     monkeypatch.setattr(caplog.handler, "filters", [lambda record: record.thread == thread])
@@ -60,7 +59,7 @@ def manual(stopped_server, clock, monkeypatch, caplog):
     def new(client=None, **options):
         client = client or stopped_server.client(retry=None)
         cache = Cache(client, **{"jitter": 0, "ttl": 100, "lease": 10} | options)
-        return cache, cache._driver
+        return cache, cache._runtime
 
     return new
 

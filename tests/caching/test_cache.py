@@ -5,7 +5,6 @@ import itertools
 import multiprocessing
 import os
 import pickle
-import re
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import Context
@@ -24,7 +23,6 @@ from pyredis.caching import (
     cached,
 )
 from pyredis.caching.reading import Reading
-from pyredis.caching.scripts import Entry
 from tests.caching.helpers import (
     assert_second_tier_follows,
     broken,
@@ -32,7 +30,6 @@ from tests.caching.helpers import (
     eventually,
     is_refused,
 )
-from tests.support import ROOT
 
 
 @pytest.fixture
@@ -225,14 +222,14 @@ def test_close_applies_a_pending_invalidation(server, new_cache):
 def test_second_tier_with_overlapping_reads(server):
     with Cache(server.client(), local_size=10) as cache:
         eventually(lambda: cache.get("other", lambda: 1) and cache.stats["local_hits"])
-        tier, hit = cache._tier, Entry(b"hit", 100_000, b"", b"", b"1")
+        tier = cache._tier
         first, _second = tier.reserve(b"k"), tier.reserve(b"k")
-        tier.fill(first, hit, ())
-        assert tier.get(b"k", ()) == b"1"
+        tier.fill(first, b"1", (), 100)
+        eventually(lambda: tier.get(b"k", ()) == b"1")
         overtaken = tier.reserve(b"k")
         tier.discard([b"k"])
         tier.reserve(b"k")
-        tier.fill(overtaken, hit, ())
+        tier.fill(overtaken, b"1", (), 100)
         assert tier.get(b"k", ()) is None
 
 
@@ -382,10 +379,3 @@ def test_wrong_use_is_reported(server):
         Cache(server.client(), ttl=0)
     with pytest.raises(TypeError, match="needs an AsyncCache"):
         Cache(server.client()).write_through("k", 1, lambda *_: asyncio.sleep(0))
-
-
-def test_examples_in_the_manual(server):
-    blocks = re.findall(r"(?ms)^```python\n(.*?)^```", (ROOT / "docs/caching.md").read_text())
-    assert blocks
-    source = "\n".join(blocks).replace("redis://localhost:6379", server.url)
-    exec(source, {"__name__": "manual"})

@@ -53,13 +53,16 @@ def test_stop_iteration_from_a_loader_reaches_the_caller(pyredis_server):
 
 
 def test_deferred_invalidations_are_limited(pyredis_server, monkeypatch, caplog):
+    async def no_probe(key, **_):
+        pass
+
     monkeypatch.setattr(changes, "_MAX_PENDING", 2)
     client = pyredis_server.client(retry=None)
     with Cache(client, retry_after=1000) as cache:
         for key in "abcd":
             cache.set(key, "old")
         pyredis_server.faults.fail_next("LOADING Redis is loading", command="EVALSHA")
-        monkeypatch.setattr(cache._backend, "probe", lambda key, **_: ())  # so the outage lasts
+        monkeypatch.setattr(cache._link, "probe", no_probe)  # so the outage lasts
         assert all(is_refused(cache.invalidate, key) for key in "abacd")
     assert sorted(client.keys()) == [b"cache:a", b"cache:b"]
     assert caplog.text.count("The oldest") == 1

@@ -1,6 +1,6 @@
 """Every operation is cancelled, or loses Redis, at each of its steps in turn.
 
-A *step* is whatever the logic yields to its driver: a command, a wait, a loader or a writer. The
+A *step* is whatever the logic asks of its runtime: a command, a loader or a writer. The
 fault occurs before the step or after its effect. Afterwards no lease may be left, another process
 must read what the database has, and the application's own keys must be as they were.
 """
@@ -8,13 +8,11 @@ must read what the database has, and the application's own keys must be as they 
 import asyncio
 import contextlib
 import itertools
-from concurrent.futures import Future
 
 import pytest
 import redis
 
 from pyredis.caching import UnavailableError
-from pyredis.caching.steps import Interruption
 
 LEASE = 10
 OWN = {"cache:text": "1", "cache:row:2": "2"}  # the application's keys in the namespace
@@ -48,77 +46,32 @@ def operations(database):
         "set": update(database, lambda cache: cache.set("row", "new", tags=["t"])),
         "invalidate": update(database, lambda cache: cache.invalidate("row")),
         "invalidate_tag": update(database, lambda cache: cache.invalidate_tag("t")),
-        "clear": lambda cache: cache.clear(),
+        "clear": update(database, lambda cache: cache.clear()),
         "write_through": lambda cache: cache.write_through("row", "new", save),
         "write_behind": lambda cache: cache.write_behind("row", "new"),
         "drain": drain,
     }
 
 
-def faulty(steps, number, fault, is_late, hits):
-    """Pass steps on to their driver, but let the one with this number raise ``fault``."""
-    resume, outcome = steps.send, None
-    for count in itertools.count():
-        try:
-            step = resume(outcome)
-        except StopIteration as end:
-            return end.value
+def interrupt(runtime, number, fault, is_late):
+    """Make a step of the next operation fail. Return a list that is not empty once it has."""
+    hits, counts = [], itertools.count()
 
-        def inject(step=step):
-            hits.append(step)
-            if is_late:
-                step()
-            raise fault
-
-        try:
-            resume, outcome = steps.send, (yield inject if count == number else step)
-        except (Exception, asyncio.CancelledError, Interruption) as error:
-            resume, outcome = steps.throw, error
-
-
-def delay_commands(driver):
-    """Run each command only when it is waited for, so that a fault finds it under way."""
-    start, commands = driver.start, {}
-
-    def postpone(command):
-        commands[call := Future()] = command
-        return call
-
-    def wait(call, seconds):
-        if call in commands:
-            done = start(commands.pop(call))
-            if done.exception():
-                call.set_exception(done.exception())
-            else:
-                call.set_result(done.result())
-
-    driver.start, driver.wait = postpone, wait
-
-
-def interrupt(cache, driver, number, fault, is_late):
-    """Make the next operation fail. Return a list that is not empty once that has happened."""
-    hits = []
-    if isinstance(fault, redis.RedisError):  # only a command fails in this way
-        counts, execute = itertools.count(), cache._client.execute_command
-
-        def fail(*command, **options):
+    def faulty(method):
+        async def step(*arguments):
             if next(counts) != number:
-                return execute(*command, **options)
-            hits.append(command)
+                return await method(*arguments)
+            hits.append(arguments)
             if is_late:
                 with contextlib.suppress(redis.ResponseError):
-                    execute(*command, **options)
+                    await method(*arguments)
             raise fault
 
-        cache._client.execute_command = fail
-    else:
-        delay_commands(driver)
+        return step
 
-        def run(steps):
-            del driver.run
-            return driver.run(faulty(steps, number, fault, is_late, hits))
-
-        driver.run = run
+    runtime.send, runtime.send_until = faulty(runtime.send), faulty(runtime.send_until)
+    if not isinstance(fault, redis.RedisError):  # only a command fails in that way
+        runtime.call = faulty(runtime.call)
     return hits
 
 
@@ -139,12 +92,12 @@ def test_a_fault_at_any_step_leaves_nothing_behind(manual, stored, name, fault, 
         other.get("row", lambda: "old", tags=["t"])
         operation = operations(database)[name]
         act = operation(cache) if name == "drain" else lambda: operation(cache)  # noqa: B023
-        hits = interrupt(cache, driver, number, fault, is_late)
+        hits = interrupt(driver, number, fault, is_late)
         with contextlib.suppress(type(fault), UnavailableError):
             act()
         if not hits:
             break
-        driver.advance(0.1)
+        driver.advance(0.11)
         other.drain(lambda key, value, _: database.update({key: value}))  # noqa: B023
         assert not other.backlog(), f"step {number}: the turn of the worker has not ended"
         for key, value in database.items():  # with ``wait=0``, a lease raises OverloadError

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import threading
 
 import pytest
 
@@ -10,7 +11,7 @@ from pyredis.caching import (
     OverloadError,
     SerializationError,
     UnavailableError,
-    logic,
+    core,
     scripts,
 )
 from tests.caching.helpers import after_script, broken, counter, is_refused
@@ -240,7 +241,7 @@ def test_close_ends_the_retries_and_reports_what_is_left(server, manual, caplog)
         assert is_refused(cache.invalidate, "a")
     assert caplog.messages[-1] == "1 outdated keys stay in Redis until they expire."
     assert is_refused(cache.invalidate, "b")
-    assert (driver.sleeps, driver.background) == ([], [])
+    assert driver.sleeps == []
 
 
 def test_forked_child_keeps_only_the_pending_deletions(server, manual, monkeypatch):
@@ -248,8 +249,8 @@ def test_forked_child_keeps_only_the_pending_deletions(server, manual, monkeypat
     cache.get("k", lambda: "old")
     server.faults.fail_next(FAILURE)
     assert is_refused(cache.invalidate, "k")
-    monkeypatch.setattr(logic, "_instances", {cache} & set(logic._instances))
-    logic._after_fork()
+    monkeypatch.setattr(core, "_instances", {cache} & set(core._instances))
+    core._after_fork()
     assert cache.stats == {}
     assert cache.get("k", lambda: "new") == "new"
 
@@ -277,18 +278,16 @@ def test_living_loader_renews_its_lease_until_it_seems_to_hang(server, manual, i
 def test_process_that_waited_in_vain_loads_at_once_without_the_lease(server, manual, first):
     (cache, _), (waiter, driver) = manual(condition=lambda value: False), manual()
     cache.get("loads the scripts", int)
-    owner = cache._get(cache._request("k", cache._terms({})), first)
-    step = next(owner)
-    while step is not first:
-        step = owner.send(step())
+    has_lease, may_end = threading.Event(), threading.Event()
 
-    def finish():
-        with contextlib.suppress(OSError, StopIteration):
-            step = owner.throw(OSError()) if first is broken else owner.send(first())
-            while True:
-                step = owner.send(step())
+    def own():
+        with contextlib.suppress(OSError):
+            cache.get("k", lambda: has_lease.set() or (may_end.wait(30) and first()))
 
-    driver.on_sleep = finish
+    owner = threading.Thread(target=own)
+    owner.start()
+    assert has_lease.wait(30)
+    driver.on_sleep = lambda: may_end.set() or owner.join()
     assert waiter.get("k", lambda: manual(wait=0)[0].get("k", lambda: "free")) == "free"
     assert len(driver.sleeps) == 1
 
@@ -344,3 +343,15 @@ def test_delayed_set_does_not_undo_an_invalidation(server, manual):
     cache.invalidate("k")
     client.execute_command(*delayed[0])
     assert cache.get("k") is None
+
+
+@pytest.mark.parametrize("rewound", [0, 8000000130.201535, 17000000849.781382])
+def test_check_spares_a_value_of_the_same_instant_after_many_jumps_back(
+    manual, monkeypatch, rewound
+):
+    monkeypatch.setattr("pyredis.caching.clock.rewound", rewound)
+    cache, driver = manual()
+    cache.invalidate("k")
+    cache.get("k", lambda: "new")
+    driver.advance(1)
+    assert cache.get("k") == "new"

@@ -93,10 +93,8 @@ class Model:
         return {"ttl": self.random.choice([5, 300]), "stale_while_revalidate": stale}
 
     def run_background(self):
-        for _, driver in self.processes:
-            thread = threading.Thread(target=driver.run, args=[driver.join()])
-            thread.start()
-            thread.join()
+        for _, runtime in self.processes:
+            runtime.advance()
 
     def repeat_old_command(self):
         """Deliver a command again: the client has retried it, and the first copy was delayed."""

@@ -46,8 +46,9 @@ class Function:
         tags = [f"lambda {own}{listed}: [str([{listed}])]"]
         if decorator in ("none", "passes"):
             tags.append(f"lambda {own}*all: [str(list(all))]")
-        has_key = self.is_method or rng.random() < 0.3
-        key = f"lambda {own}{listed}: [{listed}]" if has_key else None
+        has_key = self.is_method or decorator != "none" or rng.random() < 0.3
+        stated = parameters.replace(annotation, "")
+        key = f"lambda {own}{stated}: [{listed}]" if has_key else None
         source = (
             f"@cached(cache, name='f', key={key}, tags={rng.choice(tags)})\n"
             f"@lambda function: {wrapper}\n"
@@ -177,7 +178,9 @@ def test_a_wrapper_is_also_found_behind_another_callable(pyredis_client, kind):
         "object": type("Reader", (), {"__call__": wrapper})(),
     }
     with Cache(pyredis_client) as cache:
-        function = cached(cache, name="read")(callables[kind])
+        with pytest.raises(TypeError, match="hides the parameters of read"):
+            cached(cache, name="read")(callables[kind])
+        function = cached(cache, name="read", key=lambda page=1: page)(callables[kind])
         assert function(1) == "old"
         table[1] = "new"
         function.invalidate(page=1)

@@ -209,7 +209,7 @@ def test_clear_empties_the_second_tier_although_it_finds_no_key(pyredis_server, 
     with Cache(pyredis_server.client(), local_size=1, local_ttl=1000) as cache:
         eventually(lambda: cache.get("k", lambda: 1) and cache.stats["local_hits"])
         # As after the flush between two tests, whose message may still be on its way.
-        monkeypatch.setattr("pyredis.caching.backend.Backend.scan", lambda *_: (yield set))
+        monkeypatch.setattr("pyredis.caching.link.Link.scan", mock.AsyncMock(return_value=set()))
         cache.clear()
         hits = cache.stats["local_hits"]
         cache.get("k")

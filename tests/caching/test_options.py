@@ -25,7 +25,7 @@ CLIENT = redis.Redis()  # it never connects
 
 def test_manual_states_the_defaults():
     documented = {}
-    manual = (ROOT / "docs/caching.md").read_text()
+    manual = (ROOT / "docs/reference/caching.md").read_text()
     for names, values in re.findall(r"(?m)^\| (`.*?`) \| (.*?) \|", manual):
         numbers = json.loads(f"[{values.replace('none', 'null')}]")
         documented |= zip(re.findall(r"\w+", names), numbers, strict=True)
@@ -58,7 +58,14 @@ async def coroutine_function():
 @pytest.mark.parametrize(
     ("call", "message"),
     [
-        (lambda: Cache("redis://"), "Cache needs a redis.Redis or a redis.RedisCluster."),
+        (lambda: Cache("redis://"), "Cache needs a client. For a URL, call Cache.from_url."),
+        (lambda: Cache.from_url("localhost"), "Redis URL must specify"),
+        (lambda: Cache.from_url(None), "A URL must be a str, not NoneType."),
+        (lambda: Cache().bind(None), "Cache needs a redis.Redis or"),
+        (lambda: Cache(scope="shop"), "scope must be a function"),
+        (lambda: Cache(CLIENT, scope=lambda: None).get("k"), "scope must return the tenant"),
+        (lambda: Cache(CLIENT, scope=str).get("k"), "scope must return the tenant"),
+        (lambda: Cache(CLIENT, tags=[7]), "tags must be a list of strings, but one of them is 7."),
         (lambda: Cache(redis.asyncio.Redis()), "Cache needs a redis.Redis or"),
         (lambda: AsyncCache(CLIENT), "AsyncCache needs a redis.asyncio.Redis or"),
         (lambda: Cache(CLIENT, namespace="{a}"), "A namespace consists of"),
@@ -71,7 +78,7 @@ async def coroutine_function():
         (lambda: Cache(CLIENT).drain(print, limit=0), "limit must be a number from 1 to"),
         (lambda: Cache(CLIENT).get("{#k", int), "Keys that begin with {# are the cache's own."),
         (lambda: Cache(CLIENT).get_many("key"), "get_many needs a list of keys"),
-        (lambda: Cache(CLIENT, tags="tag"), "tags must be a list of strings."),
+        (lambda: Cache(CLIENT, tags="tag"), "tags must be a list of strings, not str."),
         (lambda: Cache(CLIENT, condition=True), "condition must be a function"),
         (lambda: cached(print), "cached needs a cache"),
         (lambda: cached(Cache(CLIENT), ttl=0), "ttl must be"),

@@ -15,7 +15,6 @@ import redis
 from prometheus_client import REGISTRY
 
 from pyredis.caching import AsyncCache, Cache, cached
-from pyredis.caching.steps import Scheduler, TaskDriver
 from tests.caching.helpers import broken, counter, eventually, is_refused
 
 
@@ -108,17 +107,17 @@ def test_callers_that_waited_share_the_outcome(server, new_cache, fails):
 
 
 def test_a_caller_shares_a_load_whose_lease_it_sees_before_the_loader_does(server, monkeypatch):
-    leased, pause, has_ended = Cache._leased, Cache._pause, threading.Event()
+    load, pause, has_ended = Cache._load, Cache._pause, threading.Event()
 
-    def late_leased(self, request):
+    def late_load(self, *arguments):
         eventually(lambda: self.stats["misses"] == 2)
-        return leased(self, request)
+        return load(self, *arguments)
 
     def long_pause(self, request):
         assert has_ended.wait(30)
         return pause(self, request)
 
-    monkeypatch.setattr(Cache, "_leased", late_leased)
+    monkeypatch.setattr(Cache, "_load", late_load)
     monkeypatch.setattr(Cache, "_pause", long_pause)
     with Cache(server.client(), timeout=60) as cache, ThreadPoolExecutor(2) as pool:
         calls = [pool.submit(cache.get, "k", broken) for _ in range(2)]
@@ -177,54 +176,41 @@ class Source:
         self.value = value
 
 
-def cancelled_from(step, steps):
-    """Run steps, but cancel that with this number and each later one, just after it has begun."""
-    resume, outcome = steps.send, None
-    for number in itertools.count():
-        try:
-            function = resume(outcome)
-        except StopIteration:
-            return
-        resume, outcome = steps.throw, asyncio.CancelledError()
-        if number < step:
-            resume, outcome = steps.send, (yield function)
-
-
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_cancellation_at_any_await_leaves_no_lease_and_no_stale_value(server, operation):
-    class Driver(TaskDriver):
-        is_armed = False
-
-        def run(self, steps):
-            is_target, self.is_armed = self.is_armed, False
-            return super().run(cancelled_from(step, steps) if is_target else steps)
-
-    class Cancelled(AsyncCache):
-        _new_driver = Driver
-
     async def main():
-        client, source = (
-            server.async_client(),
-            Source("new" if operation == "invalidate" else "old"),
-        )
-        async with client, Cancelled(client, timeout=60) as cache:
+        client = server.async_client()
+        source = Source("new" if operation == "invalidate" else "old")
+        async with client, AsyncCache(client, timeout=60) as cache:
             await client.flushall()
             if not operation.startswith("get"):
                 await AsyncCache(client, timeout=60).set("k", "old")
-            cache._driver.is_armed = True
-            outcome = await asyncio.gather(
-                OPERATIONS[operation](cache, source), return_exceptions=True
-            )
-        entries = [server.client().hmget(f"cache:{key}", "owner", "value") for key in "jk"]
-        assert all(
-            each in ([None, None], [None, b'"%b"' % source.value.encode()]) for each in entries
-        )
-        return outcome[0]
+            execute, numbers = client.execute_command, itertools.count()
 
+            async def cancelling(*command, **options):
+                """Even steps are before a command, and odd steps are after it."""
+                if next(numbers) != step:
+                    reply = await execute(*command, **options)
+                    if next(numbers) != step:
+                        return reply
+                task.cancel()
+                await asyncio.Future()
+
+            client.execute_command = cancelling
+            task = asyncio.create_task(OPERATIONS[operation](cache, source))
+            await asyncio.wait([task])
+            del client.execute_command
+        entries = [server.client().hmget(f"cache:{key}", "owner", "value") for key in "jk"]
+        for entry in entries:
+            assert entry in ([None, None], [None, b'"%b"' % source.value.encode()]), step
+        return task.cancelled()
+
+    step = -1
+    asyncio.run(main())  # This loads the scripts.
     step = 0
-    while asyncio.run(main()) is not None:
+    while asyncio.run(main()):
         step += 1
-    assert step > 0
+    assert step > 1
 
 
 def test_plain_and_bulk_reads(server, new_cache):
@@ -383,14 +369,19 @@ def test_value_whose_own_end_has_passed_is_not_cached(server):
     assert (cache.get("k", lambda: -3), cache.get("k")) == (-3, None)
 
 
-def test_background_jobs_go_on_in_the_next_event_loop():
-    scheduler = Scheduler(TaskDriver(), lambda: lambda steps: steps)
+def test_background_jobs_go_on_in_the_next_event_loop(server):
+    cache, other = AsyncCache.from_url(server.url, timeout=60), Cache(server.client())
 
-    async def main():
-        done = asyncio.Event()
-        scheduler.later(3600, list)
-        scheduler.later(0, lambda: iter([done.set]))
-        await done.wait()
+    async def fail():
+        with server.faults.fail_next("ERR failure", command="EVALSHA", times=99, optional=True):
+            await asyncio.gather(cache.invalidate("k"), return_exceptions=True)
 
-    for _ in range(2):
-        asyncio.run(asyncio.wait_for(main(), 60))
+    async def go_on():
+        async with cache, asyncio.timeout(30):
+            await cache.get("another key")
+            while await asyncio.to_thread(other.get, "k"):
+                pass
+
+    other.set("k", "old")
+    asyncio.run(fail())
+    asyncio.run(go_on())

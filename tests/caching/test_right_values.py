@@ -79,10 +79,11 @@ def same(number):
     return number
 
 
-@pytest.mark.parametrize("other", [same, times(3)(same), functools.cache(times(3)(same))])
+@pytest.mark.parametrize("other", [same, times(2)(same), times(3)(same)])
 def test_a_second_function_with_the_same_default_name_is_refused(manual, other):
     cache, _ = manual()
-    assert [cached(cache)(times(2)(same))(1) for _ in range(2)] == [2, 2]
+    double = times(2)(same)
+    assert [cached(cache)(double)(1) for _ in range(2)] == [2, 2]
     with pytest.raises(TypeError, match=r"same is also the name of another .* pass name="):
         cached(cache)(other)
 
@@ -174,7 +175,7 @@ def test_only_the_ttl_of_a_call_itself_limits_the_age_of_a_loaded_value(server, 
     assert cache.get("loaded", load, ttl=5) == 2
 
 
-@pytest.mark.parametrize("script", [scripts.READ, scripts.TAG_VERSION], ids=["key", "tag"])
+@pytest.mark.parametrize("script", [scripts.READ, scripts.TAG], ids=["key", "tag"])
 def test_a_late_copy_of_a_command_does_not_undo_an_invalidation(server, manual, script):
     client, copies = server.client(), []
     cache, _ = manual(client)

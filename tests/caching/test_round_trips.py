@@ -40,7 +40,9 @@ def test_many_misses_take_a_few_round_trips(request, new_cache, sends, kind):
     nodes = len(server.primaries) if kind == "cluster" else 1
     cache = new_cache(server, {"decode_responses": True}, lease=1000)
     cache.get_many(["warm", "up"], load, tags=["t"])
-    for loader, most in [(load, 3 * nodes + 2), (broken, nodes + 1)]:
+    cache.clear()  # Now the servers know the scripts.
+    tag_reads = 2 if kind == "cluster" else 0  # There, each pass over the keys reads the tag first.
+    for loader, most in [(load, 3 * nodes + 2 + tag_reads), (broken, nodes + 1)]:
         sends.clear()
         assert cache.get_many(KEYS, loader, tags=["t"]) == load(KEYS)
         assert len(sends) <= most

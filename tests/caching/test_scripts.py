@@ -66,18 +66,22 @@ def test_read_tells_each_caller_what_to_do(redis):
         (LEASED | {"ended": "earlier"}, 0, 0, 0, "wait"),
         (LEASED | {"owner": "me"}, 0, 0, 0, "load"),
     ]:
-        arguments = f"me awaited 7 {head_start} {while_revalidate} {if_error}"
+        arguments = f"me awaited   0 {head_start} 7 {while_revalidate} {if_error} 0"
         generation, expected = "other" if verdict == "wait" else "", entry
         if verdict in ("load", "refresh"):
             generation = entry.get("generation", MINE)
             expected = entry | {"owner": "me", "generation": generation, "lease_until": 7}
-        left = entry.get("fresh_until", -if_error)
-        reply = f"{verdict} {left} {generation} \n{entry.get('value', '')}"
+        left = entry.get("fresh_until", -99)
+        reply = f"{verdict} {left if verdict in ('hit', 'stale') else generation}"
+        if left + max(while_revalidate, if_error) > 0:
+            reply += "\nv"
         assert run(redis, scripts.READ, entry, arguments)[:2] == (reply, expected), arguments
 
 
 def test_entry_lives_for_at_least_ten_leases(redis):
-    ttls = [run(redis, scripts.READ, value(0), "me  7 0 0 0", ttl=each)[2] for each in (0, 69, 71)]
+    ttls = [
+        run(redis, scripts.READ, value(0), "me    0 0 7 0 0 0", ttl=each)[2] for each in (0, 69, 71)
+    ]
     assert ttls == [70, 70, 71]
 
 

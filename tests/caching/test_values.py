@@ -1,10 +1,15 @@
 """A value comes back as it went in, or is refused."""
 
+import builtins
 import collections
 import dataclasses
 import datetime
 import enum
+import functools
+import ipaddress
 import json
+import pathlib
+import sys
 import typing
 import zoneinfo
 
@@ -12,7 +17,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from pyredis.caching import Cache
+from pyredis.caching import Cache, SerializationError, cached
 from pyredis.caching.values import Json
 
 
@@ -95,7 +100,8 @@ def test_value_that_would_change_is_refused():
     with_more_state = extended, slotted, Items(1), collections.OrderedDict(), collections.Counter()
     for value in (*with_more_state, [object()]):
         with pytest.raises(
-            TypeError, match=r"neither plain data nor|\.other is set, but is not a field"
+            TypeError,
+            match=r"neither plain data nor|\.other is set, but is not a field|is also a list",
         ):
             values.dumps(value)
 
@@ -120,3 +126,62 @@ def test_a_cache_makes_only_its_own_classes(pyredis_server):
     listing, other = (Cache(client, classes=c, timeout=60) for c in ([Row], []))
     assert listing.get("k", lambda: Row(1)) == listing.get("k") == Row(1)
     assert other.get("k", lambda: "loaded") == "loaded"
+
+
+@dataclasses.dataclass(frozen=True)
+class Page[T]:
+    items: list[T]
+    color: typing.Literal[Color.RED] = Color.RED
+
+    @functools.cached_property
+    def size(self):
+        return len(self.items)
+
+
+class Extra(typing.TypedDict):
+    pair: Pair | None
+
+
+type Result = dict[str, Page[Row] | Extra]
+
+
+def test_classes_are_found_in_the_return_annotation(manual):
+    cache, _ = manual()
+
+    @cached(cache, name="f")
+    def function(unlisted: NotDefined, opened: Open | None = None) -> Result:  # noqa: F821
+        return opened or {"page": Page[Row]([Row(1)]), "extra": {"pair": Pair(1, 2)}}
+
+    assert function(1) == function(1) == {"page": Page([Row(1)]), "extra": {"pair": Pair(1, 2)}}
+    assert cache.stats["loads"] == 1
+    with pytest.raises(SerializationError, match=r"classes=\[Open\].*return annotation"):
+        function(1, Open(1))
+
+
+def test_an_argument_keeps_its_key_when_a_cached_property_is_read(manual):
+    cache, _ = manual()
+    size, page = cached(cache, name="size")(lambda page: page.size), Page[int]([1, 2])
+    assert (size(page), size(page), cache.stats["loads"]) == (2, 2, 1)
+    opened = Open(1)
+    opened.other = 2
+    with pytest.raises(TypeError, match=r"since Open\.other is set, but is not a field; pass key="):
+        size(opened)
+
+
+def test_paths_and_addresses_are_arguments_and_values(manual):
+    cache, _ = manual()
+    echo = cached(cache, name="echo")(lambda value: value)
+    kinds = pathlib.Path, pathlib.PurePosixPath, pathlib.PureWindowsPath, str
+    for value in [*(kind("a/b") for kind in kinds), *map(ipaddress.ip_address, ["::1", "0.0.0.1"])]:
+        assert repr([echo(value), echo(value)]) == repr([value, value])
+    assert cache.stats["loads"] == 6
+    assert echo.key(pathlib.Path("a")) == echo.key(pathlib.PurePath("a")) != echo.key("a")
+
+
+@pytest.mark.skipif(sys.version_info < (3, 15), reason="frozendict came with Python 3.15")
+def test_frozendict_shares_the_entry_of_a_dict_but_not_the_result(manual):
+    echo = cached(manual()[0], name="echo")(lambda value: value)
+    frozen = builtins.frozendict({"a": 1, (2,): 3})
+    for value in (frozen, frozen, dict(frozen)):
+        assert repr(echo(value)) == repr(value)
+    assert echo.key(frozen) == echo.key(dict(frozen))

@@ -157,17 +157,17 @@ def test_queue_survives_the_death_of_its_worker_at_any_step(server, manual, stor
         cache.write_behind("k", value)
     cache.drain(database.write, 1)  # loads the scripts
     for steps_until_death in [1, 2, 3, 4, 5, 6]:
-        execute, commands = cache._client.execute_command, itertools.count()
+        execute, commands = cache._link.target.execute_command, itertools.count()
 
         def dying(*command, execute=execute, commands=commands, last=steps_until_death, **options):
             if next(commands) >= last:
                 raise SystemExit  # and none of the cleanup reaches Redis
             return execute(*command, **options)
 
-        cache._client.execute_command = dying
+        cache._link.target.execute_command = dying
         with pytest.raises(SystemExit):
             cache.drain(database.write)
-        cache._client.execute_command = execute
+        cache._link.target.execute_command = execute
         assert cache.drain(broken) == 0
         server.time.advance(seconds=10)
     cache.drain(database.write)

@@ -40,8 +40,8 @@ EXCEPTION_TEXT = re.compile(r"str\((error|refusal|failure|problem|exception)\)")
 
 FOREIGN_TEXTS = {
     "pyredis/base/system/shortage.py:system_failure",  # threading
-    "pyredis/caching/arguments.py:_ADDRESS_IN_REPR",  # Python's repr
-    "pyredis/caching/backend.py:_is_pool_full",  # redis-py
+    "pyredis/caching/keys.py:_ADDRESS_IN_REPR",  # Python's repr
+    "pyredis/caching/clients.py:is_pool_full",  # redis-py
     "pyredis/course/exercises/batch.py:_FOREIGN_CHARACTER",  # Python's compiler
     "pyredis/course/exercises/clients/library.py:_is_missing_loop",  # asyncio
     "pyredis/local/foreign.py:_redis_version",  # redis-server --version

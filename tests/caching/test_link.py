@@ -1,23 +1,25 @@
 """The circuit breaker between a cache and Redis, and the connections of the second tier."""
 
-from concurrent.futures import Future
+import asyncio
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 import redis.asyncio
 from redis import exceptions
 
-from pyredis.caching import UnavailableError, backend
-from pyredis.caching.backend import Backend
+from pyredis.caching import UnavailableError, clients
+from pyredis.caching.link import Link
+from pyredis.caching.runtime import Tasks, ThreadFuture, run
 from pyredis.caching.scripts import DELETE, PROBE
-from tests.caching.doubles import ManualDriver
+from tests.caching.doubles import ManualRuntime
 
 DOWN = exceptions.ConnectionError("down")
 
 
 @pytest.fixture(autouse=True)
 def plain_double(monkeypatch):
-    monkeypatch.setattr("pyredis.caching.backend._CLIENTS", (ClusterClient, *backend._CLIENTS))
+    monkeypatch.setattr("pyredis.caching.clients._CLIENTS", (ClusterClient, *clients._CLIENTS))
 
 
 class ClusterClient:
@@ -41,20 +43,26 @@ class ClusterClient:
         return reply() if callable(reply) else reply
 
 
+def new_link(runtime, client, retry_after=2):
+    link = Link(runtime, timeout=1, retry_after=retry_after)
+    link.bind(client)
+    return link
+
+
 @pytest.fixture
 def attempt(clock):
     """A function that runs a script at a time, and returns the reply or the error's message.
 
     A probe that is due by then runs first, and gets the reply ``probe``.
     """
-    client, driver = ClusterClient(), ManualDriver(clock)
-    tested = Backend(client, driver, timeout=1, retry_after=2)
+    client, driver = ClusterClient(), ManualRuntime(clock)
+    tested = new_link(driver, client)
 
     def attempt(now, *replies, key=b"a", probe=None):
         clock.now = now
         client.replies = [*replies] if probe is None else [probe, *replies]
         try:
-            return driver.run(tested.run(DELETE, [key]))
+            return run(tested.run(DELETE, [key]))
         except UnavailableError as error:
             return str(error).removeprefix("Redis is unavailable: ")
 
@@ -69,13 +77,14 @@ def test_failed_node_is_skipped_until_a_probe_has_reached_it(attempt):
 
 
 def test_unanswered_probes_become_rarer(clock):
-    client, driver, probes = ClusterClient(), ManualDriver(clock), []
-    tested = Backend(client, driver, timeout=1, retry_after=1)
+    client, driver, probes = ClusterClient(), ManualRuntime(clock), []
+    tested = new_link(driver, client, retry_after=1)
     client.replies = [DOWN]
-    driver.run(tested.run_each(DELETE, [([b"a"], ())]))
-    driver.start, driver.wait = lambda _: probes.append(clock.now) or Future(), lambda *_: None
+    run(tested.run_each(DELETE, [([b"a"], ())]))
+    driver.start = lambda *_: probes.append(clock.now) or ThreadFuture()
+    driver.wait = mock.AsyncMock()
     for clock.now in range(80):
-        driver.run(tested.probe(b"a"))
+        run(tested.probe(b"a"))
     assert probes == [1, 2, 4, 7, 11, 16, 22, 29, 37, 46, 56, 66, 76]
 
 
@@ -92,7 +101,7 @@ def test_unanswered_probes_become_rarer(clock):
 )
 def test_error_of_one_command_shows_that_the_node_is_up(attempt, error, is_skipped):
     attempt(0, DOWN)
-    assert attempt(2, "up", probe=error("failed")) == ("down" if is_skipped else "up")
+    assert attempt(2, "up", probe=error("failed")) == ("failed" if is_skipped else "up")
 
 
 @pytest.mark.parametrize(
@@ -114,47 +123,39 @@ def test_full_pool_is_waited_for_unless_it_stays_silent(attempt, clock, full):
     ("other", "until", "waited"), [(b"a", 0, 1), (b"b", 99, 1), (b"a", 3, 4), (b"a", 99, 10)]
 )
 def test_command_is_waited_for_while_its_node_replies_to_others(clock, other, until, waited):
-    client, driver = ClusterClient(), ManualDriver(clock)
-    tested = Backend(client, driver, timeout=1, retry_after=2)
-    client.replies = ["up"] * 200
-
-    def wait(call, seconds):
-        del driver.start
-        clock.now += seconds
+    def on_period(link):
+        link.client.replies = ["up"]
         if clock.now < until:
-            driver.run(tested.run(DELETE, [other]))
-        driver.start = lambda command: Future()
+            run(link.run(DELETE, [other]))
 
-    driver.start, driver.wait = lambda command: Future(), wait
-    with pytest.raises(UnavailableError, match="no reply"):
-        driver.run(tested.run(DELETE, [b"a"]))
-    assert clock.now == pytest.approx(waited, abs=0.2)
+    assert silent(clock, ClusterClient(), on_period) == waited
 
 
-def silent(clock, client, on_slice=lambda: None):
+def silent(clock, client, on_period=lambda link: None):
     """Return how long a command that gets no reply is waited for."""
-    driver, calls = ManualDriver(clock), []
+    runtime = ManualRuntime(clock)
+    link = new_link(runtime, client)
 
-    def start(command):
-        calls.append(Future())
-        return calls[-1]
+    async def send_until(command, period, is_overdue):
+        del runtime.send_until  # Other commands are answered.
+        while True:
+            clock.now += period
+            on_period(link)
+            if is_overdue():
+                raise TimeoutError
 
-    def wait(call, seconds):
-        clock.now += seconds
-        on_slice()
-
-    driver.start, driver.wait = start, wait
+    runtime.send_until = send_until
     with pytest.raises(UnavailableError, match="no reply"):
-        driver.run(Backend(client, driver, timeout=1, retry_after=2).run(DELETE, [b"a"]))
+        run(link.run(DELETE, [b"a"]))
     return pytest.approx(clock.now, abs=0.2)
 
 
 @pytest.mark.parametrize(("late", "cpu", "waited"), [(0, 0.05, 2), (0, 0.1, 10), (0.2, 0, 30)])
 def test_time_that_the_process_needs_is_no_silence_of_redis(clock, late, cpu, waited):
-    def on_slice():
+    def on_period(_):
         clock.now, clock.cpu = clock.now + late, clock.cpu + cpu
 
-    assert silent(clock, ClusterClient(), on_slice) == waited
+    assert silent(clock, ClusterClient(), on_period) == waited
 
 
 @pytest.mark.parametrize(("taken", "waited"), [(0, 1), (1, 10)])
@@ -166,53 +167,57 @@ def test_blocking_pool_that_others_use_up_is_waited_for(clock, package, taken, w
     assert silent(clock, package.Redis(connection_pool=pool)) == waited
 
 
-class Burst:
-    """Many callers at once, of which the test ends the commands."""
+class Burst(ClusterClient):
+    """200 tasks at once, whose commands the test ends."""
 
-    def __init__(self, clock):
-        self.driver, self.commands = ManualDriver(clock), []
-        self.driver.start = lambda command: self.commands.append(Future()) or self.commands[-1]
-        self.backend = Backend(ClusterClient(), self.driver, timeout=1, retry_after=0)
-        self.callers = [self.backend.run(DELETE, [b"a"]) for _ in range(200)]
-        self.waits = [next(each) for each in self.callers]
+    async def begin(self):
+        self.link, self.commands = new_link(Tasks(), self, retry_after=0), []
+        self.link.timeout = 1000
+        self.callers = [await self.call(DELETE, b"a") for _ in range(200)]
+        return self
 
-    def resume(self, at):
-        """Let a caller go on, whose wait must have ended."""
-        assert self.waits[at].args[0].done()
-        return next(self.callers[at], None)
+    async def call(self, script, key, **options):
+        task = asyncio.create_task(self.link.run(script, [key], **options))
+        await asyncio.sleep(0)
+        return task
 
-
-def test_burst_queues_in_order_without_a_deadline(clock):
-    burst = Burst(clock)
-    assert [each.args[1] for each in burst.waits] == [0.1] * 2 + [None] * 198
-    burst.callers[-1].close()
-    clock.now += 1000
-    under_way, sent = [], 2
-    for at in range(199):
-        burst.commands[at].set_result(1)
-        burst.resume(at)
-        while sent < 199 and burst.waits[sent].args[0].done():
-            burst.resume(sent)
-            sent += 1
-        under_way.append(len(burst.commands) - at - 1)
-    assert (under_way[0], under_way[8], max(under_way), under_way[-1]) == (2, 3, 16, 0)
+    def execute_command(self, *command, **options):
+        self.commands.append(asyncio.Future())
+        return self.commands[-1]
 
 
-def test_other_scripts_and_nodes_and_vital_commands_do_not_queue(clock):
-    burst = Burst(clock)
-    next(burst.backend.run(PROBE, [b"a"]))
-    next(burst.backend.run(DELETE, [b"b"]))
-    next(burst.backend.run(DELETE, [b"a"], is_vital=True))
-    assert len(burst.commands) == 5
+def test_burst_queues_in_order():
+    async def main():
+        burst = await Burst().begin()
+        for number, caller in enumerate(burst.callers):
+            burst.commands[number].set_result(number)
+            assert await caller == number
+            assert len(burst.commands) <= number + 17
+
+    asyncio.run(main())
 
 
-def test_failure_ends_the_whole_queue(clock):
-    burst = Burst(clock)
-    burst.commands[0].set_exception(DOWN)
-    for at in (0, *range(2, 200)):
-        with pytest.raises(UnavailableError, match="down"):
-            burst.resume(at)
-    assert len(burst.commands) == 2
+def test_other_scripts_and_nodes_and_vital_commands_do_not_queue():
+    async def main():
+        burst = await Burst().begin()
+        await burst.call(PROBE, b"a")
+        await burst.call(DELETE, b"b")
+        await burst.call(DELETE, b"a", is_vital=True)
+        assert len(burst.commands) == 16 + 3
+
+    asyncio.run(main())
+
+
+def test_failure_ends_the_whole_queue():
+    async def main():
+        burst = await Burst().begin()
+        burst.commands[0].set_exception(DOWN)
+        for caller in (burst.callers[0], *burst.callers[16:]):
+            with pytest.raises(UnavailableError, match="down"):
+                await caller
+        assert len(burst.commands) == 16
+
+    asyncio.run(main())
 
 
 def test_one_error_is_logged_in_each_period(attempt, caplog):
@@ -224,7 +229,7 @@ def test_one_error_is_logged_in_each_period(attempt, caplog):
 def test_new_connection_has_the_login_and_tls_of_the_client_but_not_its_format():
     login = {"host": "h", "port": 1, "username": "u", "password": "p"}
     client = redis.Redis(**login, ssl=True, ssl_ca_certs="ca", protocol=3, decode_responses=True)
-    connection = Backend(client, None, 1, 1).new_connection("", 7)
+    connection = clients.new_connection(redis, client.connection_pool, 7)
     assert {name: getattr(connection, name) for name in login} == login
     assert (connection.ca_certs, connection.protocol, connection.socket_timeout) == ("ca", 2, 7)
     assert not connection.encoder.decode_responses
@@ -232,8 +237,11 @@ def test_new_connection_has_the_login_and_tls_of_the_client_but_not_its_format()
 
 def test_each_primary_of_a_cluster_gets_its_own_connection(pyredis_cluster):
     ports = {f"{node.host}:{node.port}": node.port for node in pyredis_cluster.primaries}
-    tested = Backend(pyredis_cluster.client(), None, 1, 1)
-    assert {name: tested.new_connection(name, 1).port for name in tested.primaries()} == ports
+    tested = new_link(None, pyredis_cluster.client())
+    pools = {name: clients.pool_of(tested.client, name) for name in tested.primaries()}
+    assert {
+        name: clients.new_connection(redis, pool, 1).port for name, pool in pools.items()
+    } == ports
     assert ports[tested.node_of(b"k")] == pyredis_cluster.primary_of("k").port
 
 

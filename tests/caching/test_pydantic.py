@@ -1,0 +1,83 @@
+"""Models of pydantic are arguments and values."""
+
+import datetime
+import functools
+
+import pydantic
+import pytest
+
+from pyredis.caching import SerializationError, cached
+
+
+class Line(pydantic.BaseModel, extra="allow"):
+    cents: int = pydantic.Field(alias="price")
+    note: str = pydantic.Field("", exclude=True)
+    _seen: int = 0
+
+    @pydantic.field_validator("cents")
+    @classmethod
+    def to_cents(cls, euros):
+        return 100 * euros
+
+    @functools.cached_property
+    def label(self):
+        return f"{self.cents} cents"
+
+
+class Order[T](pydantic.BaseModel):
+    lines: list[T]
+    at: datetime.datetime | None = None
+    link: pydantic.HttpUrl | None = None
+
+
+class Numbers(pydantic.RootModel[list[int]]):
+    pass
+
+
+class Login(pydantic.BaseModel):
+    password: pydantic.SecretStr
+
+
+def echo(value) -> Order[Line] | Numbers | Login:
+    return value
+
+
+def order():
+    line = Line(price=3, note="gift", wrapping="red")
+    line._seen = 1
+    return Order[Line](lines=[line], at="2000-01-01T12:00+02:00", link="https://example.org/a")
+
+
+@pytest.mark.parametrize("value", [order(), Order(lines=[1]), Numbers([1]), order().model_dump()])
+def test_a_model_comes_back_as_it_went_in(manual, value):
+    (cache, _), (other, _) = manual(), manual()
+    copies = [cached(one)(echo)(value) for one in (cache, other)]
+    assert copies == [value, value]
+    assert list(map(type, copies)) == [type(value)] * 2
+    assert other.stats == {"hits": 1}
+
+
+def test_a_model_keeps_what_a_dump_leaves_out_and_is_not_validated_again(manual):
+    function, value = cached(manual()[0])(echo), order()
+    key = function.key(value)
+    assert value.lines[0].label == "300 cents"
+    copy = function(value)
+    [line] = copy.lines
+    assert (line.cents, line.note, line.wrapping, line._seen) == (300, "gift", "red", 1)
+    assert copy.model_dump_json(exclude_unset=True) == value.model_dump_json(exclude_unset=True)
+    assert function.key(value) == key
+
+
+def test_models_that_differ_only_in_what_was_set_share_an_entry_but_not_the_result(manual):
+    dump = cached(manual()[0], name="dump")(lambda model: model.model_dump(exclude_unset=True))
+    unset, given = Order(lines=[]), Order(lines=[], at=None)
+    assert (dump(unset), dump(given)) == ({"lines": []}, {"lines": [], "at": None})
+    assert dump.key(unset) == dump.key(given) != dump.key(Order(lines=[1]))
+
+
+def test_a_secret_reaches_neither_a_key_nor_a_value(manual):
+    (cache, _), login = manual(), Login(password="secret")
+    with pytest.raises(TypeError, match="A SecretStr cannot be part of a cache key"):
+        cached(cache)(echo)(login)
+    with pytest.raises(SerializationError, match="a SecretStr is neither"):
+        cache.set("k", login)
