@@ -120,6 +120,7 @@ nav:
           - reference/platforms.md
       - Python:
           - reference/testing.md
+          - reference/caching.md
           - api.md
           - stability.md
       - The lab and the course:

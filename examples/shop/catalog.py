@@ -22,20 +22,8 @@ from pyredis.caching import Cache, UnavailableError, cached
 app = flask.Flask(__name__)
 counts = Counter()
 
-# A cache that hangs is worse than none, so timeouts are short and commands are not repeated.
-options = {
-    "username": os.environ["REDIS_USER"],
-    "password": os.environ["REDIS_PASSWORD"],
-    "ssl": True,
-    "ssl_ca_certs": os.environ["REDIS_CA"],
-    "socket_timeout": 0.5,
-    "socket_connect_timeout": 0.5,
-    "retry": Retry(NoBackoff(), 0),
-}
-addresses = [each.split(":") for each in os.environ["REDIS_SENTINELS"].split(",")]
-sentinel = redis.Sentinel([(host, int(port)) for host, port in addresses], sentinel_kwargs=options)
-primary = sentinel.master_for("mymaster", **options)
-cache = Cache(primary, namespace="catalog", ttl=600, metrics=True)
+# The client comes from ``bind`` below, so a test can import this module and bind another one.
+cache = Cache(namespace="catalog", ttl=600, metrics=True)
 
 database = sqlite3.connect(os.environ["DATABASE"], check_same_thread=False)
 database.row_factory = sqlite3.Row
@@ -97,6 +85,24 @@ def get_stats():
     return dict(counts)
 
 
+def connect_to_primary():
+    """Return a client that asks the Sentinels for the primary."""
+    # With short timeouts and no retries, the cache finds a new primary soon after a failover.
+    options = {
+        "username": os.environ["REDIS_USER"],
+        "password": os.environ["REDIS_PASSWORD"],
+        "ssl": True,
+        "ssl_ca_certs": os.environ["REDIS_CA"],
+        "socket_timeout": 0.5,
+        "socket_connect_timeout": 0.5,
+        "retry": Retry(NoBackoff(), 0),
+    }
+    addresses = [address.split(":") for address in os.environ["REDIS_SENTINELS"].split(",")]
+    sentinels = [(host, int(port)) for host, port in addresses]
+    return redis.Sentinel(sentinels, sentinel_kwargs=options).master_for("mymaster", **options)
+
+
 if __name__ == "__main__":
+    cache.bind(connect_to_primary())
     logging.getLogger("werkzeug").setLevel(logging.WARNING)
     app.run(port=int(os.environ["CATALOG_PORT"]))

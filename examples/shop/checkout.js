@@ -79,7 +79,7 @@ async function catalog(method, path, body) {
   return response.json();
 }
 
-/** The hash in which the catalog caches a product: see docs/caching.md. */
+/** The hash in which the catalog caches a product: see docs/reference/caching.md. */
 const productKey = (id) => `catalog:product(${Number(id)})`;
 
 /** Read the catalog's cache. On a miss, ask the catalog, which loads and stores the product. */
