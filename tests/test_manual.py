@@ -25,6 +25,7 @@ TRANSCRIPTS = {
     "fault-search.md": (),
     "reference/differences.md": (),
     "restart.md": (),
+    "defaults.md": (),
     "switch.md": ("redis-server",),
     "tools.md": ("curl",),
     "one-server.md": ("openssl",),

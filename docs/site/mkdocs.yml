@@ -101,6 +101,8 @@ nav:
       - Glossary: repository/pyredis/lab/glossary.md
       - The server:
           - reference/differences.md
+          - reference/defaults.md
+          - reference/startup.md
           - reference/commands.md
           - reference/command-matrix.md
           - reference/directives.md

@@ -322,7 +322,7 @@ def _persistence(node: DataNode) -> Text:
 
 
 def _data_files(node: DataNode) -> Text:
-    """Differs from Redis, which has none of these fields: see docs/restart.md."""
+    """Differs from Redis, which has none of these fields: see docs/reference/startup.md."""
     yield (
         f"journal_status:{node.loader.files.journal.status}\r\n"
         f"loaded_from:{'+'.join(node.loader.sources) or 'nothing'}\r\n"

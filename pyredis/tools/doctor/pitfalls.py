@@ -59,7 +59,7 @@ def _persistence(nodes: list[Server]) -> Iterator[Finding]:
             yield warning(
                 f"{node.name} {'; it '.join(phrases)}.",
                 "Its data may not be what you expect after a restart.",
-                "Its log has the details, and docs/restart.md the rules.",
+                "Its log has the details, and docs/reference/startup.md the rules.",
             )
     volatile = [node for node in nodes if _is_volatile(node)]
     alone = [node for node in volatile if node.is_primary and not node.number("connected_slaves")]
