@@ -98,9 +98,10 @@ def has_decision(event: Any, original: Any, story: Any) -> bool:
 
     def topic(each: Any) -> Any:
         numbers = each.get("numbers", {})
-        node = each["node"] if each.get("rule") in OWN_VIEW else each.get("to")
-        subject = numbers.get("member") or numbers.get("node_id")
-        return each.get("rule") or each.get("name"), node, subject
+        is_own = each.get("rule") in OWN_VIEW or "change" in each
+        node = each["node"] if is_own else each.get("to")
+        subject = numbers.get("member") or numbers.get("node_id") or numbers.get("server")
+        return each.get("rule") or each.get("name") or each.get("change"), node, subject
 
     def times(told: Any) -> list[int]:
         return [each["time"] for each in told["events"] if topic(each) == topic(event)]

@@ -362,7 +362,8 @@ def test_page_follows_the_group(capsys: pytest.CaptureFixture[str]) -> None:
         page.click("button.event:has-text('promotion of node-2')")
         page.wait_for_selector(".causes .event:has-text('marked node-1 as down')")
         # A real run cannot be repeated without the kill, so the page must not call that a cause.
-        assert "No experiment has shown a cause" in page.inner_text(".inspector")
+        assert "These events came before it" in page.inner_text(".inspector")
+        assert page.locator(".inspector .because").count() == 0
         page.wait_for_selector("button.rule:has-text('failover.py')")
         assert not problems
         assert pyredis_up("stop") == 0

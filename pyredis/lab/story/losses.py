@@ -76,6 +76,7 @@ class LossTracer:
         self._run = run
         self._checker = cast("Checkers", run.checkers).loss_checker
         self._events = [event for event in events if event["major"]]
+        self._exits = [event for event in events if event.get("status") == "down"]
         self._all_events = events
         self._fates = fates
 
@@ -159,11 +160,13 @@ class LossTracer:
 
     def _stop_before(self, name: str, time_us: int) -> Event | None:
         """Return the step that last took a server down before a time, or else its own exit."""
-        for event in reversed(self._all_events):
-            is_exit = event["node"] == name and event.get("status") == "down"
-            if is_exit and event["time"] <= time_us:
-                return event if event["cause"] is None else self._all_events[event["cause"]]
-        return None
+        exits = [
+            event for event in self._exits if event["node"] == name and event["time"] <= time_us
+        ]
+        if not exits:
+            return None
+        step = exits[-1]["cause"]
+        return exits[-1] if step is None else self._all_events[step]
 
 
 def _turn(event: Event | None, text: str) -> Turn:

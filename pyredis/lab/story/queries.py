@@ -72,10 +72,8 @@ def last_order(events: Sequence[Event], name: str, time_us: int) -> Event | None
 
     That is a command to it, a Sentinel's decision to send one, or its own decision in a cluster.
     """
-    for event in reversed(events):
-        if event["time"] <= time_us and _is_order(event, name):
-            return event
-    return None
+    orders = [event for event in events if event["time"] <= time_us and _is_order(event, name)]
+    return orders[-1] if orders else None
 
 
 def _is_order(event: Event, name: str) -> bool:
