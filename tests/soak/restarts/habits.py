@@ -69,8 +69,9 @@ class Habits:
             self._copied(server, tool)
 
     def remove(self, server: Server, part: str) -> None:
-        """Delete the files that a pattern names."""
-        if not (paths := _matching(server.files, part)):
+        """Delete the files that a pattern names. On Redis, a missing snapshot is a reset too."""
+        paths, is_reset = _matching(server.files, part), _matching({SNAPSHOT: b""}, part)
+        if not (paths or is_reset):
             return
         self._machines.remove(server.name, paths)
         takes_journal = any(path.startswith(JOURNAL) for path in paths)
@@ -80,7 +81,7 @@ class Habits:
         if takes_journal:
             server.past = replace(server.past, unsaved={})
             server.pause_journal()
-        if SNAPSHOT in paths:
+        if is_reset:
             self._reset(server)
         if part == "folder":
             server.past = Past()
