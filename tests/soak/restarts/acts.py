@@ -113,9 +113,11 @@ class Acts:
     def _flush(self, server: Server) -> None:
         if not self._change(server, EMPTY, "FLUSHALL"):
             return
+        self.pair.replica.must_keep -= self.pair.deleted  # It may get this command later.
         for flushed in (server, self.pair.replica) if self.pair.is_linked else (server,):
             flushed.must_keep = EMPTY
-            if flushed.saves and self.machines.is_up(server.name):
+            may_exit = flushed is not server and flushed.may_refuse  # So does Redis' replica.
+            if flushed.saves and self.machines.is_up(server.name) and not may_exit:
                 self._expect_save(flushed, EMPTY)
             elif flushed.saves:
                 flushed.snapshots.add(EMPTY)

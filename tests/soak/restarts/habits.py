@@ -4,11 +4,14 @@ from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from tests.soak.restarts import files as folder
-from tests.soak.restarts.files import AOF, EMPTY, JOURNAL, SNAPSHOT, Files
+from tests.soak.restarts.files import AOF, EMPTY, JOURNAL, SNAPSHOT, Data, Files
 from tests.soak.restarts.machines import Machines
-from tests.soak.restarts.model import Listing, Pair, Past, Reset, Server
+from tests.soak.restarts.model import Journal, Listing, Pair, Past, Server
 from tests.soak.restarts.steps import PATTERNS
 from tests.soak.restarts.waivers import Waiver
+
+_NOTICE_S = 1.2
+"""A running server looks at its files once a second."""
 
 
 def read_folder(machines: Machines, name: str) -> tuple[Files, Listing]:
@@ -96,7 +99,10 @@ class Habits:
     def chown(self, server: Server) -> None:
         """Give all files another owner, as the entry point of a container does."""
         self._machines.change_owner(server.name)
-        self._hide_reset(server)
+        if server.is_up and server.journal is Journal.YES:
+            self._machines.wait(_NOTICE_S)
+        else:
+            self._blur(server)
 
     def chmod(self, server: Server) -> None:
         """Change the mode of the snapshot alone."""
@@ -104,22 +110,23 @@ class Habits:
             return
         self._machines.change_mode(server.name, SNAPSHOT)
         if server.is_up:
-            self._machines.wait(1.2)  # A running server looks at its files once a second.
+            self._machines.wait(_NOTICE_S)
         else:
             self._orphan_journal(server)
 
     def _reset(self, server: Server) -> None:
-        server.past = replace(server.past, reset=Reset.HIDDEN if server.is_up else Reset.YES)
+        server.past = replace(server.past, is_reset=True)
+        if server.is_up:
+            self._blur(server)
         server.pause_journal()
 
-    def _hide_reset(self, server: Server) -> None:
-        if server.past.reset is Reset.YES:
-            server.past = replace(server.past, reset=Reset.HIDDEN)
-            server.interrupted = None
+    def _blur(self, server: Server) -> None:
+        server.past = replace(server.past, is_blurred=True)
+        server.interrupted = None
 
     def _copied(self, server: Server, tool: str) -> None:
         """Note that a tool has written all files anew."""
-        self._hide_reset(server)
+        self._blur(server)
         before = server.listing
         server.files, server.listing = read_folder(self._machines, server.name)
         if tool == "cp":  # The other tools keep the modification times.
@@ -129,10 +136,14 @@ class Habits:
 
     def _orphan_journal(self, server: Server) -> None:
         """Note that the snapshot looks as if it had been restored."""
-        server.must_keep |= folder.journal_keys(server.files, server.past.unsaved)
+        server.must_keep |= self._journal_keys(server)
         server.past = server.past.waived(Waiver.COPIED, server.files)
         server.interrupted = None
         self._pair.release()
+
+    def _journal_keys(self, server: Server) -> Data:
+        """Return the keys of a journal that no start will load, which must be kept."""
+        return folder.journal_keys(server.files, server.past.unsaved) - self._pair.deleted
 
     def _decided(self, server: Server) -> None:
         """Note that the files are now as the operator wants them."""
@@ -141,7 +152,7 @@ class Habits:
         server.interrupted = None
         server.must_keep = EMPTY
         if not server.is_up:
-            server.must_keep = folder.journal_keys(server.files, server.past.unsaved)
+            server.must_keep = self._journal_keys(server)
         server.snapshots = {folder.snapshot_data(server.files)}
         server.aofs = {folder.aof_data(server.files)}
         self._pair.release()

@@ -189,10 +189,7 @@ class Judge:
         if waiver := server.outcomes[data]:
             self.pair.waivers[waiver] += 1
         if not server.served:
-            # Redis would serve these. Only a primary's snapshot is wanted in spite of deletions.
-            unserved = server.on_redis() - data
-            if server.has_aof or server is self.pair.replica:
-                unserved -= self.pair.deleted
+            unserved = server.on_redis() - data - self.pair.deleted  # Redis would serve these.
             server.must_keep = unserved or server.must_keep
         server.observe(data, self.machines.now_s)
 

@@ -46,26 +46,23 @@ class Journal(enum.Enum):
     NO = enum.auto()
 
 
-class Reset(enum.Enum):
-    """Whether an operator has replaced or deleted the snapshot since a server last used it."""
-
-    NO = enum.auto()
-    YES = enum.auto()
-    HIDDEN = enum.auto()  # Afterwards all files were touched, or the server kept running.
-
-
 @dataclass(frozen=True)
 class Past:
     """What has happened to a folder. A copy of the folder takes this along."""
 
     bases: frozenset[Listing] = frozenset()  # the last snapshots that its server knew
     unsaved: Outcomes = field(default_factory=dict)  # what a crash has left beyond those
-    reset: Reset = Reset.NO
+    is_reset: bool = False  # An operator has since replaced or deleted the snapshot.
+    is_blurred: bool = False  # All files were touched too, or the server kept running.
     crashed_on: frozenset[tuple[str, int]] = frozenset()  # the machine, and the number of its boot
     gap: Waiver | None = None  # REBOOT or NO_LOG, if the files may lack writes for that reason
     log: str = ""  # "journal" or "aof", if that had every write at the crash
     lacks_log: bool = False  # An operator has removed that log, and no start has finished since.
     has_act: bool = False  # An operator has decided on its data, and no replica has followed yet.
+
+    def settled(self) -> Past:
+        """Return this past for a folder in which an earlier crash has left nothing to recover."""
+        return replace(self, unsaved={}, is_reset=False, is_blurred=False)
 
     def waived(self, waiver: Waiver, files: Files) -> Past:
         """Return this past for a folder in which a start may also find the snapshot alone."""
@@ -111,7 +108,8 @@ class Server:
     is_up: bool = False
     is_away: bool = False
     away_s: float = 0  # since when
-    settings: frozenset[str] = frozenset()
+    started_with: frozenset[str] = frozenset()  # the settings of its configuration file
+    settings: frozenset[str] = frozenset()  # after CONFIG SET
     journal: Journal = Journal.NO
     switched_off: tuple[bytes, ...] = ()  # the AOF that this process has ended
     was_full: bool = False  # while this process ran
@@ -155,7 +153,7 @@ class Server:
             self.past = Past(has_act=self.past.has_act)
         elif self.past.crashed_on - {(self.name, self.boots)}:
             self.past = replace(self.past, gap=self.past.gap or Waiver.REBOOT)
-        self.settings = settings
+        self.settings = self.started_with = settings
         self.outcomes = self._loaded(switches)
         if self.interrupted and self.interrupted[0] == settings:
             self.outcomes = self.interrupted[1]
@@ -177,9 +175,9 @@ class Server:
     def _loaded(self, switches: Switches) -> Outcomes:
         on_redis, saved = exactly(self.on_redis()), exactly(snapshot_data(self.files) or EMPTY)
         unsaved = self.past.unsaved if self.persists else {}
-        if self.past.reset is Reset.NO:
+        if not self.past.is_reset:
             recovered = unsaved or saved
-        elif self.past.reset is Reset.HIDDEN:
+        elif self.past.is_blurred:
             recovered = merged(saved, dict.fromkeys(unsaved, Waiver.UNNOTICED))
         else:
             recovered = saved
@@ -202,7 +200,7 @@ class Server:
             if self.persists and self.was_full:  # It may be unable to move the journal away.
                 self.past = self.past.waived(Waiver.PAUSED, self.files)
             elif self.persists:
-                self.past = replace(self.past, unsaved={}, reset=Reset.NO)
+                self.past = self.past.settled()
         self.served += [(now_s, passed) for passed in self.passed]
         if not self.served or data != self.data:
             self.served.append((now_s, data))
@@ -212,7 +210,7 @@ class Server:
     def note_save(self, files: Files, listing: Listing) -> None:
         """Note that the server has written the snapshot in ``files``."""
         self.base, saved = listing, snapshot_data(files)
-        self.past = replace(self.past, unsaved={}, reset=Reset.NO)
+        self.past = self.past.settled()
         found = [index for index, (_, data) in enumerate(self.served) if data == saved]
         self.saved_at = found[-1] if found else self.saved_at
         if self.journal is Journal.PAUSED and not self.is_full:
@@ -244,13 +242,13 @@ class Server:
         past, bases = self.past, {self.base}
         if listing != self.listing:  # The server has saved at the last moment.
             bases.add(listing)
-            past = replace(past, unsaved={}, reset=Reset.NO)
+            past = past.settled()
         if self.journal is not Journal.NO:
             past = replace(past, unsaved=self.at_crash(cut_s, self.saved_at))
         if self.journal is Journal.PAUSED:
             earlier = {data: Waiver.PAUSED for _, data in self.served[self.saved_at :]}
             past = replace(past, unsaved=merged(earlier, past.unsaved)).waived(Waiver.PAUSED, files)
-        log = "aof" if self.has_aof and not self.was_full else ""
+        log = "aof" if "aof" in self.settings & self.started_with and not self.was_full else ""
         if self.journal is Journal.YES:
             log = "journal"
         gap = (
@@ -268,7 +266,7 @@ class Server:
         """Return the past that the folder has after an orderly stop."""
         past = replace(self.past, bases=frozenset({listing}), crashed_on=frozenset())
         if self.saves or listing != self.base:
-            past = replace(past, unsaved={}, reset=Reset.NO)
+            past = past.settled()
         if is_nosave:
             past = replace(past, has_act=True)
             if not self.was_full:  # Otherwise the server cannot note that the stop was deliberate.
