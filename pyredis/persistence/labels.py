@@ -30,7 +30,7 @@ ABSENT: Final = "absent"
 """The name of a snapshot that does not exist."""
 
 _HEAD_BYTES: Final = 1 << 14
-_NO_SNAPSHOT: Final = re.compile(r"\.(journal(\.\w+)?|json|lock)\.rdb$")
+_NO_SNAPSHOT: Final = re.compile(r"^\.|\.(journal(\.\w+)?|json)\.rdb$")
 _ANNOTATION: Final = re.compile(rb"#([a-z-]+):(.*)\r\n")
 
 

@@ -29,20 +29,32 @@ def test_a_second_server_has_its_own_files_in_whichever_order_they_start(tmp_pat
         owner = first.client()
         owner("MSET", "saved", 1, "name", "first")
         owner("SAVE")
-        with guarded(tmp_path, *options, "--port", port, wait=False) as second:
-            until(lambda: "Ready to accept" in second.log)
+        with guarded(tmp_path, *options, "--port", port) as second:
             assert "This server shares its folder" in second.log
             with Client(Target(HOST, int(port))) as client:
                 assert client.call("GET", "saved") == b"1"
                 client.call("SET", "name", "second")
         assert owner("GET", "name") == b"first"
-    with guarded(tmp_path, *options, "--port", port, wait=False) as second:
-        until(lambda: "Ready to accept" in second.log)
-        with guarded(tmp_path, *options) as first, Client(Target(HOST, int(port))) as client:
-            assert (first.client()("GET", "name"), client.call("GET", "name")) == (
-                b"first",
-                b"second",
-            )
+    with (
+        guarded(tmp_path, *options, "--port", port),
+        guarded(tmp_path, *options) as first,
+        Client(Target(HOST, int(port))) as client,
+    ):
+        assert (first.client()("GET", "name"), client.call("GET", "name")) == (b"first", b"second")
+
+
+def test_a_backup_with_the_port_in_its_name_is_left_alone(tmp_path):
+    port = free_port()
+    backup = tmp_path / f"dump-{port}.rdb"
+    with guarded(tmp_path, *SNAPSHOTS) as first:
+        client = first.client()
+        client("SAVE")
+        backup.write_bytes(before := (tmp_path / "dump.rdb").read_bytes())
+        client("SET", "later", 1)
+    with guarded(tmp_path, *SNAPSHOTS, "--port", str(port)), Client(Target(HOST, port)) as client:
+        assert client.call("GET", "later") == b"1"
+        client.call("SAVE")
+    assert backup.read_bytes() == before
 
 
 @pytest.mark.linux("binds a second loopback address")

@@ -7,7 +7,8 @@ its process; after a crash, the file stays.
 
 A server that finds its files locked at the start puts its port into their names, as in
 ``dump-6380.rdb``. It uses these names for as long as the files exist, so the order in which the
-servers start does not matter later.
+servers start does not matter later. An empty *marker* file shows that the server itself has chosen
+the names, since somebody's backup may have such a name too.
 
 Differs from Redis, which has no such locks. ``protect-files no`` ignores those of other servers.
 """
@@ -67,16 +68,30 @@ class DataLocks(Claims):
         shared = config.dbfilename
         stem, ending = os.path.splitext(shared)
         own = f"{stem}-{self._port}{ending}"
-        if self._exists(own) or (config.save and self._is_of_neighbor(self._snapshot_lock)):
+        if self._has_chosen(own) or (config.save and self._is_of_neighbor(self._snapshot_lock)):
             config.dbfilename = own
-            log("warning", f"This server shares its folder, and uses {own} instead of {shared}.")
+            self._note_choice(own, shared, log)
             if self._exists(shared) and not self._exists(own) and not self.take_snapshot():
                 self._copy(shared, own)  # It begins with the data that Redis would load.
         shared = config.appenddirname
         own = f"{shared}-{self._port}"
-        if self._exists(own) or (config.appendonly and self._is_of_neighbor(self._aof_lock)):
+        if self._has_chosen(own) or (config.appendonly and self._is_of_neighbor(self._aof_lock)):
             config.appenddirname = own
-            log("warning", f"This server shares its folder, and uses {own} instead of {shared}.")
+            self._note_choice(own, shared, log)
+
+    @property
+    def _marker(self) -> str:
+        return f".shared-{self._port}.rdb"
+
+    def _has_chosen(self, name: str) -> bool:
+        """Return whether an earlier start on this port has chosen a file that still exists."""
+        return self._exists(name) and self._exists(self._marker)
+
+    def _note_choice(self, own: str, shared: str, log: LogFn) -> None:
+        log("warning", f"This server shares its folder, and uses {own} instead of {shared}.")
+        if not self._exists(self._marker):
+            with contextlib.suppress(OSError):  # Then a save fails too, and reports its error.
+                replace_file(os.path.join(self._config.dir, self._marker), [], mode=PRIVATE)
 
     def _exists(self, name: str) -> bool:
         return os.path.exists(os.path.join(self._config.dir, name))
