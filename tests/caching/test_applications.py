@@ -51,6 +51,7 @@ def test_a_cached_method_compares_hashes_and_pickles(pyredis_client):
     copies = pickle.loads(pickle.dumps([shop.price, Shop.price, Shop.tax]))
     assert (copies[0]("tea"), copies[1](shop, "tea"), copies[2]("de")) == (3, 3, 20)
     assert copies[0].invalidate("tea")
+    shared_cache.close()
 
 
 def test_a_cache_without_a_client_says_so():
@@ -68,13 +69,15 @@ def test_bind_leaves_nothing_of_the_former_server_in_the_process(pyredis_server)
         assert cache.get("k", lambda: "second") == cache.get("k", broken) == "second"
 
 
-def test_an_invalidation_that_is_pending_goes_to_the_new_client(pyredis_server, manual):
-    cache, _ = manual()
-    cache.set("k", "old")
+@pytest.mark.parametrize("wrap", [lambda client: client, lambda client: traced(client, [])])
+def test_an_invalidation_that_is_pending_goes_to_the_new_client(pyredis_server, manual, wrap):
+    first, second = (wrap(pyredis_server.client(db=number, retry=None)) for number in (1, 2))
+    (cache, _), (other, _) = manual(first), manual(second)
+    other.set("k", "old")
     pyredis_server.faults.fail_next("ERR failure")
     assert is_refused(cache.invalidate, "k")
-    cache.bind(pyredis_server.client())
-    assert cache.get("k") is None
+    cache.bind(second)
+    assert (cache.get("k"), other.get("k")) == (None, None)
 
 
 @pytest.mark.parametrize("closes", [True, False])
