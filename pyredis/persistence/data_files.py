@@ -60,6 +60,8 @@ class DataFiles:
         journal.start([*loaded, *plan.delete, *(plan.keep if is_kept else ())])
         if plan.journal is Next.APPEND:
             journal.resume(folder.snapshot.name, folder.journal.heads if plan.chain else {})
+        elif plan.journal is Next.END:
+            journal.delete_files()
         elif plan.journal is Next.REWRITE:
             journal.rewrite_now()
         saver.before_save, saver.after_save = self._before_save, self._after_save

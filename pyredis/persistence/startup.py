@@ -67,6 +67,11 @@ class Folder(NamedTuple):
     aof_error: str = ""
     raft_error: str = ""  # The folder belongs to a member of a Raft group.
 
+    @property
+    def has_snapshot(self) -> bool:
+        """Whether there is a snapshot, even one that cannot be read."""
+        return self.snapshot.name != ABSENT or bool(self.snapshot_error)
+
 
 class Source(Enum):
     """What a start can load. The values are the words of ``loaded_from`` in INFO."""
@@ -80,7 +85,8 @@ class Next(Enum):
     """How the journal goes on after the load."""
 
     NOTHING = auto()  # No journal is written, and the files of one stay untouched.
-    APPEND = auto()  # It goes on after the loaded files. If it is off, those are deleted.
+    APPEND = auto()  # It goes on after the loaded files.
+    END = auto()  # Its files are deleted, since they would miss all later writes.
     REWRITE = auto()  # A base replaces its damaged files.
     SAVE = auto()  # It needs a snapshot to continue, so the start writes one.
 
@@ -107,33 +113,36 @@ def plan_start(folder: Folder, config: Config) -> Plan:
     # A journal counts only with the very file that it continues, so that a restore takes effect.
     counts = journal.is_stamp_valid and journal.damage is not Damage.BASE
     chain = journal.chain if counts else ()
-    has_writes = counts and journal.has_writes
+    replays = counts and journal.has_writes
+    stopped_aof = _stopped_aof(folder, chain)
 
-    # CONFIG SET appendonly no notes where the AOF has ended. If it still ends there, it is old.
-    heads = (folder.snapshot.head.fields, *(journal.heads[name] for name in chain))
-    is_aof_stopped = any(fields.get(AOF_END) == folder.aof_end for fields in heads)
-    has_snapshot = folder.snapshot.name != ABSENT or bool(folder.snapshot_error)
     if config.appendonly:
-        if config.protect_files and folder.aof_error:
+        if not config.protect_files:  # Redis trusts the AOF, even if there is none.
+            return Plan(load=(Source.AOF,))
+        if folder.aof_error:
             return Plan(folder.aof_error)
-        is_aof_current = not is_aof_stopped if folder.has_aof else not (has_snapshot or has_writes)
-        if is_aof_current or not config.protect_files:  # Redis always trusts the AOF.
+        if folder.has_aof and not stopped_aof:
+            return Plan(load=(Source.AOF,))
+        if not (folder.has_aof or folder.has_snapshot or replays):  # The folder is new.
             return Plan(load=(Source.AOF,))
     if folder.snapshot_error:
         return Plan(folder.snapshot_error)
 
+    load = []
     # A base has all the data, so the snapshot would only take memory beside it.
-    needs_snapshot = has_snapshot and not any(map(is_base, chain))
-    load = (Source.SNAPSHOT,) * needs_snapshot + (Source.JOURNAL,) * has_writes
+    if folder.has_snapshot and not any(map(is_base, chain)):
+        load.append(Source.SNAPSHOT)
+    if replays:
+        load.append(Source.JOURNAL)
     keep, delete = _set_aside(journal, chain, folder.snapshot.position, config)
     return Plan(
-        load=load,
+        load=tuple(load),
         chain=chain,
         begins_aof=config.appendonly,
-        stopped_aof=folder.aof_end if is_aof_stopped else "",
+        stopped_aof=stopped_aof,
         keep=keep,
         delete=delete,
-        journal=_next_step(journal, has_snapshot, config),
+        journal=_next_step(journal, folder.has_snapshot, config),
     )
 
 
@@ -142,29 +151,42 @@ def _reads_journal(folder: Folder, config: Config) -> bool:
     return bool(config.save) or (config.appendonly and not folder.is_snapshot_locked)
 
 
+def _stopped_aof(folder: Folder, chain: tuple[str, ...]) -> str:
+    """Return the end of the AOF if it has not grown since CONFIG SET appendonly no, or else "".
+
+    After that command, the snapshot and the journal note where the AOF has ended.
+    """
+    heads = [folder.snapshot.head.fields, *(folder.journal.heads[name] for name in chain)]
+    is_noted = any(fields.get(AOF_END) == folder.aof_end for fields in heads)
+    return folder.aof_end if is_noted else ""
+
+
 def _set_aside(
     journal: JournalFacts, chain: tuple[str, ...], saved: Position, config: Config
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the journal's files that are kept, and the files that are simply deleted."""
-    everything = journal.chain + journal.strays
     if not (config.save or chain):
-        return (), ()  # This server will never write a journal, so none is in its way.
-    # With ``journal no``, the writes are loaded once more, but will then be in no file.
-    is_dropped = not (chain and (config.journal or config.appendonly))
-    if journal.damage is not Damage.NONE or (journal.has_writes and is_dropped):
-        return everything, ()
-    loaded = journal.chain_position if chain and journal.has_writes else saved
-    strays = journal.strays_position
-    unused = journal.strays if chain else everything
-    is_contained = loaded is not None and strays is not None and loaded.contains(strays)
-    return ((), unused) if is_contained or not journal.strays else (unused, ())
+        return (), ()  # This server will write no journal, so none is in its way.
+    # The chain's writes live on only if they are loaded, and a journal or an AOF follows.
+    lives_on = bool(chain) and (config.journal or config.appendonly)
+    if journal.damage is not Damage.NONE or (journal.has_writes and not lives_on):
+        return journal.chain + journal.strays, ()
+    unused = journal.strays if chain else journal.chain + journal.strays
+    loaded = journal.chain_position if journal.has_writes else saved
+    if journal.strays and not _contains(loaded, journal.strays_position):
+        return unused, ()
+    return (), unused
+
+
+def _contains(position: Position | None, other: Position | None) -> bool:
+    return position is not None and other is not None and position.contains(other)
 
 
 def _next_step(journal: JournalFacts, has_snapshot: bool, config: Config) -> Next:
     if not (config.save or journal.chain):
         return Next.NOTHING
     if config.appendonly or not config.journal:
-        return Next.APPEND
+        return Next.END
     if not has_snapshot:
         return Next.SAVE
     return Next.REWRITE if journal.damage is Damage.TAIL else Next.APPEND

@@ -7,35 +7,18 @@ import pytest
 
 from pyredis.persistence.claims import Claims
 from pyredis.persistence.loading import LoadError
-from pyredis.server.inmemory.disk import PowerCut, SimDisk
+from pyredis.server.inmemory.disk import PowerCut
 from pyredis.server.process.disk import Directory
+from tests.persistence.journaled import (
+    DEFAULTS,
+    JOURNAL,
+    STAMP,
+    finish_child,
+    saved_and_changed,
+    start,
+)
 from tests.support.simlog import digest, info
 from tests.support.simserver import SimServer
-
-JOURNAL = "dump.rdb.journal.rdb"
-STAMP = "dump.rdb.journal.stamp.rdb"
-DEFAULTS = {"appendonly": "no", "save": "3600 1"}
-
-
-def start(before=None, **settings):
-    """Return a new server; with ``before``, on its disk, after killing it."""
-    if before is None:
-        return SimServer(SimDisk(), **DEFAULTS | settings)
-    before.disk.kill()
-    server = SimServer(before.disk, before.clock, **DEFAULTS | settings)
-    server.engine.rng.seed(server.disk.lives)
-    return server
-
-
-def saved_and_changed(**settings):
-    server = start(**settings)
-    server.feed(("SET", "a", "saved"), ("SAVE",), ("SET", "a", "later"))
-    return server
-
-
-def finish_child(server):
-    server.children.finish()
-    server.tick()
 
 
 @pytest.mark.parametrize("has_snapshot", [False, True])

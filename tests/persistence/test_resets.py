@@ -14,15 +14,15 @@ from pyredis.persistence.loading import LoadError
 from pyredis.protocol.resp import Error
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.disk import Directory
-from tests.persistence.test_journal import (
+from tests.persistence.journaled import (
     DEFAULTS,
     JOURNAL,
     STAMP,
+    FreeingDisk,
     finish_child,
     saved_and_changed,
     start,
 )
-from tests.persistence.test_starts import FreeingDisk
 from tests.replication.guarded import group_of
 from tests.support.simlog import info
 from tests.support.simserver import SimServer

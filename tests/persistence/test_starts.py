@@ -6,6 +6,7 @@ from pyredis.persistence.kept import COPIES_MAX
 from pyredis.persistence.loading import LoadError
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.disk import Directory
+from tests.persistence.journaled import FreeingDisk
 from tests.support.simlog import FOLDER, LIKE_REDIS, again, last_file, rewrite
 from tests.support.simserver import SimServer
 
@@ -155,13 +156,6 @@ def test_debug_loadaof_without_an_aof_keeps_the_data():
     server("SET", "a", 1)
     assert server("DEBUG", "LOADAOF").startswith(b"ERR")
     assert server("GET", "a") == b"1"
-
-
-class FreeingDisk(SimDisk):
-    def remove(self, name):
-        size = self.size(name)
-        super().remove(name)
-        self.room_bytes = None if self.room_bytes is None else self.room_bytes + size
 
 
 @pytest.mark.parametrize(("value_bytes", "fits"), [(10, True), (100_000, False)])

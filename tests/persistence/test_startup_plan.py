@@ -43,9 +43,13 @@ def appends(*load, **rest):
     return Plan(load=load, journal=Next.APPEND, **rest)
 
 
+def ends(*load, **rest):
+    return Plan(load=load, journal=Next.END, **rest)
+
+
 TABLE = {
     "a new folder": (Folder(), "", Plan(journal=Next.SAVE)),
-    "a new folder, as in Redis": (Folder(), "journal=no", appends()),
+    "a new folder, as in Redis": (Folder(), "journal=no", ends()),
     "a new cache": (Folder(), "save=", Plan()),
     "an orderly stop": (folder(), "", appends(SNAPSHOT)),
     "a crash without writes": (folder(BLANK), "", appends(SNAPSHOT, chain=(PART,))),
@@ -99,7 +103,7 @@ TABLE = {
     "a journal that is switched off": (
         folder(WRITES),
         "journal=no",
-        appends(SNAPSHOT, JOURNAL, chain=(PART,), keep=(PART,)),
+        ends(SNAPSHOT, JOURNAL, chain=(PART,), keep=(PART,)),
     ),
     "a journal beside a cache": (folder(WRITES), "save=", Plan(load=(SNAPSHOT,))),
     "an unreadable journal": (folder(JournalFacts(error="denied")), "", Plan("denied")),
@@ -127,7 +131,7 @@ TABLE = {
     "a first AOF": (
         folder(WRITES),
         "appendonly=yes save=",
-        appends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True),
+        ends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True),
     ),
     "a first AOF beside a running server": (
         folder(WRITES, is_snapshot_locked=True),
@@ -142,7 +146,7 @@ TABLE = {
     "an AOF that was switched off": (
         folder(WRITES._replace(heads={PART: {AOF_END: "off 10"}}), **WITH_AOF),
         "appendonly=yes",
-        appends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True, stopped_aof="off 10"),
+        ends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True, stopped_aof="off 10"),
     ),
     "an AOF that has grown since it was switched off": (
         folder(snapshot=LABEL._replace(head=Head({AOF_END: "off 5"})), **WITH_AOF),

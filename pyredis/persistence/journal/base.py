@@ -21,14 +21,14 @@ class Base:
     """A base that is about to be written, in one of two ways."""
 
     def __init__(
-        self, saver: Saver, chain: Chain, after: str, state: str, notes: Mapping[str, str]
+        self, saver: Saver, chain: Chain, after: str, state_id: str, notes: Mapping[str, str]
     ) -> None:
-        """``after`` is the ID of the snapshot, and ``state`` is that of the data in memory."""
+        """``after`` is the ID of the snapshot, and ``state_id`` is that of the data in memory."""
         self._saver = saver
         self._chain = chain
         self._disk, self._name = chain.snapshot.disk, files.base_name(chain.snapshot)
-        self._state, self._notes = state, notes
-        self._fields = {files.AFTER: after, NAME: state, **notes}
+        self._state_id, self._notes = state_id, notes
+        self._fields = {files.AFTER: after, NAME: state_id, **notes}
 
     def write_in_background(self, on_end: Callable[[str], None]) -> None:
         """Write the base in a child process. The chain must have begun the part that follows it.
@@ -63,13 +63,14 @@ class Base:
         This order works on a full disk, where a new part would not fit beside the old ones. They
         give way only if the base then fits.
         """
-        engine, chain, disk = self._saver.engine, self._chain, self._disk
+        engine = self._saver.engine
+        chain, disk = self._chain, self._disk
         temporary = _temporary(engine.host.process_id)
         space = DiskSpace(engine.log, [chain.expendable])
         chunks = self._saver.chunks(lambda keys: None, fields=self._fields)
         try:
             write_temporary(disk, temporary, chunks, space=space)
-            chain.add_part(self._state, self._notes, space.write)
+            chain.add_part(self._state_id, self._notes, space.write)
             chain.sync()  # A base counts only with the part that names it.
             disk.rename(temporary, self._name)
         except OSError:

@@ -92,13 +92,13 @@ class Chain:
 
     def add_part(
         self,
-        state: str,
+        state_id: str,
         notes: Mapping[str, str],
         write: Callable[[Output, bytes], None] = lambda file, data: file.write(data),
     ) -> None:
-        """Append to a new part, for the writes after ``state``. ``notes`` are further fields."""
+        """Append to a new part, for the writes after ``state_id``. ``notes`` are further fields."""
         disk, name = self.snapshot.disk, files.next_part_name(self.snapshot)
-        fields = {files.AFTER: state, **notes}
+        fields = {files.AFTER: state_id, **notes}
         if self.parts:
             fields[files.PREVIOUS] = next(reversed(self.parts))
         file = disk.create(name)
@@ -111,7 +111,7 @@ class Chain:
             file.close()
             raise
         self._owned.add(name)
-        self.parts[state] = name
+        self.parts[state_id] = name
         self._feed.switch(file)
         self._feed.progress.synced_size = 0  # The next fsync covers the first lines.
 
@@ -119,14 +119,14 @@ class Chain:
         """Make the last part durable."""
         self._feed.flush_and_sync()
 
-    def drop_part_if_unused(self, state: str) -> None:
+    def drop_part_if_unused(self, state_id: str) -> None:
         """Undo ``add_part`` after a failed save, since such a save is repeated again and again."""
         disk, names = self.snapshot.disk, list(self.parts.values())
-        if len(names) < 2 or self.parts.get(state) != names[-1]:
+        if len(names) < 2 or self.parts.get(state_id) != names[-1]:
             return
         has_writes = self._feed.buffer or position_of(disk, names[-1:]) != UNWRITTEN
-        if not (has_writes or label_of(*self.snapshot).name == state):
-            del self.parts[state]
+        if not (has_writes or label_of(*self.snapshot).name == state_id):
+            del self.parts[state_id]
             self._feed.switch(disk.append(names[-2]))
             self.delete_all_but(self._owned - {names[-1]})
             self.measure()
@@ -138,15 +138,15 @@ class Chain:
 
     # Deleting
 
-    def cut_before(self, state: str, base: str = "") -> None:
-        """Delete the parts before ``state``, which is now in the snapshot or in ``base``."""
-        states, disk = list(self.parts), self.snapshot.disk
-        self.parts = {later: self.parts[later] for later in states[states.index(state) :]}
+    def cut_before(self, state_id: str, base: str = "") -> None:
+        """Delete the parts before ``state_id``, which is now in the snapshot or in ``base``."""
+        state_ids, disk = list(self.parts), self.snapshot.disk
+        self.parts = {later: self.parts[later] for later in state_ids[state_ids.index(state_id) :]}
         self.delete_all_but({*self.parts.values(), base})
         if not disk.exists(first := files.part_name(self.snapshot)):
-            disk.rename(self.parts[state], first)
-            self._owned ^= {self.parts[state], first}
-            self.parts[state] = first
+            disk.rename(self.parts[state_id], first)
+            self._owned ^= {self.parts[state_id], first}
+            self.parts[state_id] = first
 
     def delete_all_but(self, needed: Container[str]) -> None:
         """Delete owned files durably, since one that came back would be replayed. Never raises."""

@@ -75,21 +75,21 @@ def all_files(snapshot: RdbFile) -> list[str]:
     return []
 
 
-def chain(snapshot: RdbFile, state: str) -> Heads:
-    """Return the files that continue the snapshot whose ID is ``state``. Raises OSError."""
+def chain(snapshot: RdbFile, state_id: str) -> Heads:
+    """Return the files that continue the snapshot whose ID is ``state_id``. Raises OSError."""
     heads = {name: read_head(snapshot.disk, name).fields for name in all_files(snapshot)}
     parts = {name: fields for name, fields in heads.items() if not is_base(name)}
     starts = {fields[AFTER] for fields in parts.values() if AFTER in fields}
     found: dict[str, Mapping[str, str]] = {}
     for name in filter(is_base, reversed(heads)):
-        if heads[name].get(AFTER) == state and heads[name].get(NAME) in starts:
-            found[name], state = heads[name], heads[name][NAME]
+        if heads[name].get(AFTER) == state_id and heads[name].get(NAME) in starts:
+            found[name], state_id = heads[name], heads[name][NAME]
             break
     link = AFTER
     for name, fields in parts.items():
-        if fields.get(link) == state and AFTER in fields:
+        if fields.get(link) == state_id and AFTER in fields:
             found[name] = fields
-            state, link = fields[AFTER], PREVIOUS
+            state_id, link = fields[AFTER], PREVIOUS
     return found
 
 

@@ -167,7 +167,7 @@ class Journal:
         if old.snapshot.path == new.path:
             return
         self.sync()
-        has_writes = self.state is not State.WRITING or self._saver.changes
+        has_writes = self.state is not State.WRITING or self._saver.changes > 0
         if new.path == self._first_path:
             self._stop(State.REWRITING)
         else:
@@ -201,8 +201,8 @@ class Journal:
         engine.config.subscribe(("dir", "dbfilename"), self._move)
         engine.cron_jobs.append(self._cron)
 
-    def resume(self, state: str, heads: files.Heads) -> None:
-        """Go on after the snapshot ``state`` and the files ``heads``, which have all the data."""
+    def resume(self, state_id: str, heads: files.Heads) -> None:
+        """Go on after the snapshot ``state_id`` and the files ``heads``, which have the data."""
         self._follow_folder()
         chain = self._chain
         if self.state is State.OFF:
@@ -216,8 +216,12 @@ class Journal:
             if heads:
                 chain.reopen(heads)
             else:
-                chain.add_part(state, self._notes())
-            self._protect(stamp.take(chain.snapshot, state))
+                chain.add_part(state_id, self._notes())
+            self._protect(stamp.take(chain.snapshot, state_id))
+
+    def delete_files(self) -> None:
+        """Delete the loaded files of a journal that is off."""
+        self._chain.delete()
 
     def note_deletions(self, keys: Iterable[tuple[int, bytes]]) -> None:
         """Add the deletion of keys that a load has skipped, since a replay would not skip them."""
@@ -294,50 +298,49 @@ class Journal:
             if not chain.is_in_place():
                 self.pause("somebody has deleted or replaced one of its files, or the snapshot")
                 return
-            found = stamp.take(chain.snapshot, self._stamp.state)
+            found = stamp.take(chain.snapshot, self._stamp.state_id)
             if found == self._stamp:
                 return
             if found.modified_ns == self._stamp.modified_ns:
                 self._protect(found)  # A new owner or a hard link must not look like a restore.
-            elif (state := label_of(*chain.snapshot).name) in list(chain.parts)[1:]:
-                self.on_save_end(state, ok=True)  # A save was cancelled after it had finished.
+            elif (state_id := label_of(*chain.snapshot).name) in list(chain.parts)[1:]:
+                self.on_save_end(state_id, ok=True)  # A save was cancelled after it had finished.
             else:
                 self.pause("somebody has replaced the snapshot")
 
     # Saves
 
-    def begin_part(self, state: str) -> None:
-        """Continue in a new file. ``state`` is an ID for the present state of the data."""
+    def begin_part(self, state_id: str) -> None:
+        """Continue in a new file. ``state_id`` stands for the present state of the data."""
         self._follow_folder()
         if self.state is not State.OFF:
             self.sync()  # A power cut must not leave a gap between two parts.
             with self._handling_disk_errors():
-                self._chain.add_part(state, self._notes())
+                self._chain.add_part(state_id, self._notes())
                 self._chain.measure()
                 self._subscribe(wanted=True)
 
-    def on_save_end(self, state: str, *, ok: bool) -> None:
-        """Delete what the snapshot ``state`` has made needless, or go on without that snapshot."""
+    def on_save_end(self, state_id: str, *, ok: bool) -> None:
+        """Delete what the snapshot ``state_id`` has made needless, or go on without it."""
         chain = self._chain
-        if ok and state in chain.parts:
+        if ok and state_id in chain.parts:
             with self._handling_disk_errors():
-                chain.cut_before(state)
-                self._protect(stamp.take(chain.snapshot, state))
+                chain.cut_before(state_id)
+                self._protect(stamp.take(chain.snapshot, state_id))
         elif ok:  # The journal is off, or has stopped since the save began.
             self._stop(State.REWRITING)
             chain.delete()
-        elif state in chain.parts and self._has_all_writes():
+        elif state_id in chain.parts and self._has_all_writes():
             with self._handling_disk_errors():
-                chain.drop_part_if_unused(state)
-        elif state in chain.parts:
+                chain.drop_part_if_unused(state_id)
+        elif state_id in chain.parts:
             self._give_up("the save has failed")
 
     def _has_all_writes(self) -> bool:
         """Return whether the earlier parts still exist. A save on a full disk may delete them."""
         chain = self._chain
-        return self.state is State.WRITING and all(
-            map(chain.snapshot.disk.exists, chain.parts.values())
-        )
+        are_present = all(map(chain.snapshot.disk.exists, chain.parts.values()))
+        return self.state is State.WRITING and are_present
 
     def _give_up(self, reason: str) -> None:
         """Pause, and delete the open parts, since the state before them is not on the disk."""
@@ -358,32 +361,32 @@ class Journal:
         """Save the present state as the journal's base, in a child that yields to any other."""
         if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
-        state = self.new_name()
-        self.begin_part(state)
+        state_id = self.new_name()
+        self.begin_part(state_id)
 
         def on_end(failure: str) -> None:
             if not failure:
-                self._on_base_written(snapshot_stamp, state)
+                self._on_base_written(snapshot_stamp, state_id)
             elif self.state is State.WRITING:
                 self._chain.postpone_rewrite()  # The parts still have every write.
             else:
                 self._give_up(failure)
 
-        if state in self._chain.parts:
-            self._new_base(snapshot_stamp, state).write_in_background(on_end)
+        if state_id in self._chain.parts:
+            self._new_base(snapshot_stamp, state_id).write_in_background(on_end)
 
     def rewrite_now(self) -> None:
         """Replace a failed or damaged journal by a base, while clients wait."""
         if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
         self._stop(self.state)
-        state = self.new_name()
+        state_id = self.new_name()
         try:
-            self._new_base(snapshot_stamp, state).write_now()
+            self._new_base(snapshot_stamp, state_id).write_now()
         except (OSError, StoreError) as error:
             self._give_up(f"it cannot be rewritten: {error}")
         else:
-            self._on_base_written(snapshot_stamp, state)
+            self._on_base_written(snapshot_stamp, state_id)
 
     def _stamp_for_rewrite(self) -> stamp.Stamp | None:
         """Return the stamp of the snapshot that a base will continue, or pause and return None."""
@@ -397,13 +400,13 @@ class Journal:
                 return stamp.take(self._chain.snapshot, label_of(*self._chain.snapshot).name)
         return None
 
-    def _new_base(self, snapshot_stamp: stamp.Stamp, state: str) -> Base:
-        return Base(self._saver, self._chain, snapshot_stamp.state, state, self._notes())
+    def _new_base(self, snapshot_stamp: stamp.Stamp, state_id: str) -> Base:
+        return Base(self._saver, self._chain, snapshot_stamp.state_id, state_id, self._notes())
 
-    def _on_base_written(self, snapshot_stamp: stamp.Stamp, state: str) -> None:
+    def _on_base_written(self, snapshot_stamp: stamp.Stamp, state_id: str) -> None:
         chain = self._chain
         self.sync()  # A base counts only with the part that names it.
-        if state in chain.parts:
+        if state_id in chain.parts:
             with self._handling_disk_errors():
-                chain.cut_before(state, files.base_name(chain.snapshot))
+                chain.cut_before(state_id, files.base_name(chain.snapshot))
                 self._protect(snapshot_stamp)

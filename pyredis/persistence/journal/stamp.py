@@ -30,19 +30,19 @@ _NS_PER_S: Final = 10**9
 class Stamp(NamedTuple):
     """A snapshot's ID, and the times of its file."""
 
-    state: str
+    state_id: str
     modified_ns: int
     changed_ns: int
 
 
-def take(snapshot: RdbFile, state: str) -> Stamp:
-    """Return the stamp for the present file, whose ID is ``state``. Raises OSError."""
-    return Stamp(state, *snapshot.disk.times(snapshot.name))
+def take(snapshot: RdbFile, state_id: str) -> Stamp:
+    """Return the stamp for the present file, whose ID is ``state_id``. Raises OSError."""
+    return Stamp(state_id, *snapshot.disk.times(snapshot.name))
 
 
 def write(snapshot: RdbFile, stamp: Stamp) -> None:
     """Store a stamp. Raises OSError."""
-    _write(snapshot, {AFTER: stamp.state, _TIMES: f"{stamp.modified_ns} {stamp.changed_ns}"})
+    _write(snapshot, {AFTER: stamp.state_id, _TIMES: f"{stamp.modified_ns} {stamp.changed_ns}"})
 
 
 def invalidate(snapshot: RdbFile) -> None:
@@ -60,17 +60,17 @@ def _write(snapshot: RdbFile, fields: dict[str, str]) -> None:
         file.sync()
 
 
-def is_valid(snapshot: RdbFile, state: str) -> bool:
+def is_valid(snapshot: RdbFile, state_id: str) -> bool:
     """Return whether the journal still belongs to the snapshot's file. Raises OSError.
 
-    ``state`` is the ID of that snapshot. Without a stamp for it, the content decides.
+    ``state_id`` is the ID of that snapshot. Without a stamp for it, the content decides.
     """
     disk, name = snapshot.disk, stamp_name(snapshot)
     fields = read_head(disk, name).fields if disk.exists(name) else {}
     times = re.fullmatch(r"(-?\d{1,20}) (-?\d{1,20})", fields.get(_TIMES, ""))
-    if times is None or fields.get(AFTER) != state:
+    if times is None or fields.get(AFTER) != state_id:
         return _LEFT not in fields
-    noted, found = Stamp(state, int(times[1]), int(times[2])), take(snapshot, state)
+    noted, found = Stamp(state_id, int(times[1]), int(times[2])), take(snapshot, state_id)
     if found.modified_ns // _NS_PER_S != noted.modified_ns // _NS_PER_S:  # Archives keep seconds.
         return False
     stamp_modified_ns, stamp_changed_ns = disk.times(name)

@@ -198,7 +198,8 @@ class Guard:
 
     def _choose(self, now_ms: int) -> list[Action]:
         """End the wait: copy the best offer, or serve clients if there is none."""
-        best, self._best, self._awaited = self._best, None, None
+        best = self._best
+        self._best = self._awaited = None
         if best is None:
             self._fire(Trigger.NO_OFFER)
             return []
