@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _SCRIPT_HINT: Final = (
     " Virtual time stands still during a script; to block a server, use DEBUG SLEEP"
 )
-BAD_AOF_HINT: Final = (
+_BAD_AOF_HINT: Final = (
     "; its AOF is damaged after a power cut, and with "
     "'set aof-load-corrupt-tail-max-size 65536' it would drop a damaged end (lesson 4)"
 )
@@ -117,7 +117,7 @@ class CommonCheckers:
             ):
                 text = f"{node.name} exited unexpectedly at {seconds(node.ended_us)}: {node.end}"
                 if node.lost_power and node.has_rejected_aof:
-                    text += BAD_AOF_HINT
+                    text += _BAD_AOF_HINT
                 self.fail("down", text)
 
     def _check_clients(self, exempt: Collection[str]) -> None:

@@ -56,6 +56,8 @@ class Outcome:
     remarks: list[str] = field(default_factory=list)  # other facts that a user should know
     states_hit: list[str] = field(default_factory=list)  # by ``when``, as "import takeover"
     refusals: list[str] = field(default_factory=list)  # the remarks about refused commands
+    splits: list[str] = field(default_factory=list)  # those about writes on only some primaries
+    damaged_aofs: list[str] = field(default_factory=list)  # the nodes that are down for that reason
     history: History = field(default_factory=History, compare=False)
 
     @property

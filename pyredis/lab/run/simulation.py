@@ -289,10 +289,14 @@ class Simulation:
             self.trace.add(self.world.now_us, "lost-write", str(lost))
         for client, found in findings.items():
             if found.split:
-                outcome.remarks.append(
+                outcome.splits.append(
                     f"several primaries descend from the same data, and {found.split} acknowledged "
                     f"writes of {client} are not on all of them"
                 )
+        outcome.remarks += outcome.splits
+        outcome.damaged_aofs = [
+            name for name, node in self.nodes.items() if node.lost_power and node.has_rejected_aof
+        ]
         outcome.checks_made = checkers.checks_made
         outcome.exemptions_used = checkers.exemptions_used
         outcome.trace_hash = self.trace.digest()

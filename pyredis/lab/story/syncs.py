@@ -11,7 +11,6 @@ module observes what each process has decided:
 The facts in parentheses after a reason are measurements, so they hold even if the rule is wrong.
 """
 
-import re
 from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from functools import partial
@@ -29,7 +28,7 @@ if TYPE_CHECKING:
     from pyredis.lab.story.journal import Journal
 
 _UNUSABLE_SNAPSHOT: Final = "the snapshot could not be used"  # Only the log has the details.
-_NOT_READY: Final = re.compile(r"The primary is not ready for PSYNC.*?: -\w+ (?P<why>.*)")
+_NOT_READY: Final = ("NOMASTERLINK", "LOADING")  # the errors after which a replica tries again
 _DROPS: Final = {
     "output buffer limits": "its output exceeded client-output-buffer-limit",
     "Disconnecting timedout replica": "it was silent for longer than repl-timeout",
@@ -156,8 +155,10 @@ class SyncRecorder:
         process = self._processes[node.name]
         if reason == _UNUSABLE_SNAPSHOT and (warning := _current_warning(node)):
             reason += f" ({warning})"
-        if found := _NOT_READY.fullmatch(reason):
-            reason = f"the primary was not ready ({found['why']})"
+        code, _, why = (process.psync.error if process.psync else "").partition(" ")
+        if code in _NOT_READY:  # The replica's own words are those of its log.
+            reason = f"the primary was not ready ({why})"
+            process.psync = None
         process.link_error = self._journal.named(_first_sentence(reason))
         # A link that breaks, or a primary that cannot be reached, is the plain effect of a step.
         has_connected = node.parts.replication.replica.address is not None

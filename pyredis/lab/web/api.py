@@ -35,7 +35,6 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from pyredis.lab.checks.common import BAD_AOF_HINT
 from pyredis.lab.checks.outcome import Outcome
 from pyredis.lab.run.validation import check_config
 from pyredis.lab.scenario.model import Scenario, ScenarioError, Step
@@ -350,12 +349,12 @@ def _notes(outcome: Outcome, end_us: int) -> list[Json]:
             text = f"Line {late[0]}: this step is after the end of the run ({show_time(end_us)})."
             return [{"text": text, "type": "late", "line": late[0]}]
         # The advice tells of two primaries, and counts only the writes that are at risk.
-        remarks = (text for text in outcome.remarks if not text.startswith("several primaries"))
+        remarks = (text for text in outcome.remarks if text not in outcome.splits)
         return [{"text": remark, "type": "remark", "line": 0} for remark in remarks]
     violation = outcome.violations[0]
-    if violation.text.endswith(BAD_AOF_HINT):
+    if violation.kind == "down" and outcome.damaged_aofs:
         text = (
-            f"{violation.text.split()[0]} refuses to start, as Redis does: the power cut has "
+            f"{outcome.damaged_aofs[0]} refuses to start, as Redis does: the power cut has "
             "damaged the end of its AOF. It starts if it may drop that end."
         )
         return [{"text": text, "type": "damaged-aof", "line": 0}]
