@@ -134,6 +134,14 @@ def sunsubscribe(ctx: Context, *channels: bytes) -> Reply:
     return _change(ctx, b"sunsubscribe", ctx.engine.pubsub.sunsubscribe, names)
 
 
+def _tell_replicas(ctx: Context, name: bytes, channel: bytes, message: bytes) -> None:
+    """Propagate a message. Most servers have only a journal, and save the work of encoding it."""
+    for feed in ctx.engine.feeds:
+        if feed.kind == "replicas":
+            ctx.propagate(name, channel, message, only="replicas")
+            return
+
+
 @command(
     "PUBLISH",
     arity=3,
@@ -145,7 +153,7 @@ def sunsubscribe(ctx: Context, *channels: bytes) -> Reply:
 def publish(ctx: Context, channel: bytes, message: bytes) -> Reply:
     """Sends a message to a channel; returns how many clients of this server received it."""
     receivers = ctx.engine.pubsub.publish(channel, message)
-    ctx.propagate(b"PUBLISH", channel, message, only="replicas")
+    _tell_replicas(ctx, b"PUBLISH", channel, message)
     return receivers
 
 
@@ -161,7 +169,7 @@ def publish(ctx: Context, channel: bytes, message: bytes) -> Reply:
 def spublish(ctx: Context, channel: bytes, message: bytes) -> Reply:
     """Sends a message to a shard channel; returns how many clients of this server received it."""
     receivers = ctx.engine.pubsub.spublish(channel, message)
-    ctx.propagate(b"SPUBLISH", channel, message, only="replicas")
+    _tell_replicas(ctx, b"SPUBLISH", channel, message)
     return receivers
 
 
