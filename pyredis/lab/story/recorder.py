@@ -317,6 +317,14 @@ class _Recorder(StoryBuilder):
             self._update_state(name, state)
         for name, client in self._run.clients.items():
             self._update_state(name, client_state(client, self._journal.now_us))
+        if self._run.scenario.is_cluster and self._journal.last_major_us == self._journal.now_us:
+            self._sample_epochs()
+
+    def _sample_epochs(self) -> None:
+        """Record the epochs of a cluster, which a node adopts from gossip without a decision."""
+        for name, node in self._run.nodes.items():
+            if "epoch" in self._states.get(name, {}) and self._states[name]["status"] == "up":
+                self._update_state(name, {"epoch": self._node_state(node)["epoch"]})
 
     def _node_state(self, node: SimNode) -> State:
         return self._narrator.state(parts_of(node), node.clock, self._journal)

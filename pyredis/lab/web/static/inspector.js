@@ -30,7 +30,7 @@ export class Inspector {
     this.panel = html("div.panel", { role: "tabpanel", tabindex: 0 });
     const tabList = html("div.tabs", { role: "tablist" }, this.tabs);
     this.runName = html("strong");
-    const other = html("button.rule", { onclick: actions.onOtherRun }, "Show the other");
+    const other = html("button", { onclick: actions.onOtherRun }, "Show the other");
     this.subject = html("p.subject", {}, this.runName, other);
     this.element = html("aside.inspector", {}, tabList, this.subject, this.panel);
   }
