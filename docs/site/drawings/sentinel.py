@@ -101,7 +101,7 @@ def split_brain() -> Picture:
     picture = Picture()
     scenario = scenario_in("sentinel", "split.txt")
     limit = "set min-replicas-to-write 1\nset min-replicas-max-lag 2\n"
-    for title, lines in ("Redis' defaults", ""), ("With min-replicas-to-write", limit):
+    for title, lines in ("Without a limit", ""), ("With min-replicas-to-write", limit):
         run = run_of(scenario + lines)
         successor = run.first(rule="ReplicaPromoted")["numbers"]["replica"]
         picture.text(MARGIN, picture.height + 20, title, "plain", "start", "bold")
