@@ -1,6 +1,6 @@
 """``python -m bench.paths``: time real traffic on every path that a write can take, beside Redis.
 
-    python -m bench.paths                          all traffic, in about four minutes
+    python -m bench.paths                          all traffic, in about five minutes
     python -m bench.paths transactions rq          only this traffic
     python -m bench.paths --checkout ../other      the pyredis of another checkout
 
@@ -172,12 +172,18 @@ def _started(stack: ExitStack, target: Target, *options: str) -> Server:
 
 
 def _restart_s(server: Server) -> float:
-    """Kill a server, and return the CPU seconds of its next start."""
-    server.kill()
-    server.launch()
-    # Each look at a loading server costs it some time, so the looks are rare.
-    server.wait_until_ready(_TIMEOUT_S, poll_s=0.1)
-    return server.cpu_s()
+    """Kill a server, and return the CPU seconds of its next start.
+
+    Redis' starts are so short that the least of several counts.
+    """
+    spent = []
+    for _ in range(5 if server.name == "redis" else 1):
+        server.kill()
+        server.launch()
+        # Each look at a loading server costs it some time, so the looks are rare.
+        server.wait_until_ready(_TIMEOUT_S, poll_s=0.1)
+        spent.append(server.cpu_s())
+    return min(spent)
 
 
 def _applied_s(primary: Server, replica: Server, send: Callable[[], object]) -> float:
