@@ -21,7 +21,7 @@ POWER_CUT = (
 
 
 @pytest.mark.needs("node")
-@pytest.mark.parametrize("seed", [*range(1, 7), 102])  # In the last, gossip brings an epoch.
+@pytest.mark.parametrize("seed", [*range(1, 7), 102, 245])  # The last two have found wrong cards.
 def test_random_experiments(seed: int) -> None:
     assert check(random_experiment(seed), seed).problems == []
 

@@ -166,9 +166,11 @@ def _streams(host: SimDataNode) -> State:
     node = host.parts
     config = node.engine.config
     backlog = node.replication.primary.backlog
+    # After a full sync, the AOF has none of the new data until its rewrite has ended.
+    synced = node.aof.feed.progress.synced_offset if node.aof.on else 0
     return stream_state(node) | {
         "backlog": None if backlog is None else backlog.first,
-        "synced": node.aof.feed.progress.synced_offset if config.appendonly else None,
+        "synced": synced if config.appendonly else None,
         "snapshots": bool(config.save),
         "unsaved": None if config.appendonly else node.saver.changes,
         "lease": _lease(host),
