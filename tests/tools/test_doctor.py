@@ -6,6 +6,7 @@ import socket
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
@@ -345,3 +346,21 @@ def test_another_kind_of_server(reply: bytes, capsys: pytest.CaptureFixture[str]
         pool.submit(answer)
         assert main(["doctor", f"{local.HOST}:{listener.getsockname()[1]}"]) == 1
     assert "is not a Redis server" in capsys.readouterr().err
+
+
+@pytest.mark.slow
+def test_sentinels_with_a_copied_id_get_the_right_cure(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with ExitStack() as stack:
+        primary = stack.enter_context(local.LocalServer("--save", ""))
+        for number in range(2):
+            file = tmp_path / f"sentinel-{number}.conf"
+            monitor = f"sentinel monitor mymaster {local.HOST} {primary.port} 2"
+            file.write_text(f"{monitor}\nsentinel myid {'a' * 40}\n")
+            stack.enter_context(local.LocalServer(str(file), "--sentinel"))
+        local.wait_until(lambda: primary.call("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == 2)
+        assert main(["doctor", primary.target.name]) == 1
+    report = " ".join(capsys.readouterr().out.split())
+    assert "have the same ID, and count as one voter." in report
+    assert "remove the line 'sentinel myid'" in report

@@ -6,6 +6,7 @@ that it may promote, and has the rights to reconfigure the nodes.
 
 import re
 from collections.abc import Generator, Iterator
+from contextlib import suppress
 from typing import Final
 
 from pyredis.protocol.client.blocking import ClientError
@@ -140,6 +141,9 @@ def _election(
         if objections
         else "Run three or five Sentinels on separate machines, with a majority as the quorum."
     )
+    if not spare and (twins := _with_copied_id(survey, views)):
+        details += f" {names(twins)} have the same ID, and count as one voter."
+        cure = "Stop all but one, remove the line 'sentinel myid' from their files, and start them."
     peers = (peer for view in views for peer in view.peers)
     if not leaders and not any(_is_hidden(survey, peer) for peer in peers):
         seen = f"No Sentinel of {name} gets the votes that it needs: {', '.join(counts)}.{details}"
@@ -155,6 +159,16 @@ def _election(
     sentinels = [view.sentinel for view in views]
     yield from copies.shared_voters(sentinels, views[0].votes_needed, f"Sentinels of {name}")
     return leaders
+
+
+def _with_copied_id(survey: Survey, views: list[View]) -> list[Server]:
+    """Return Sentinels that share one ID, as after a copy of a sentinel.conf, if there are any."""
+    by_id: dict[str, list[Server]] = {}
+    for view in views:
+        with suppress(ClientError):
+            own_id = text(survey.clients[view.sentinel].call("SENTINEL", "MYID"))
+            by_id.setdefault(own_id, []).append(view.sentinel)
+    return next((sentinels for sentinels in by_id.values() if len(sentinels) > 1), [])
 
 
 def _objection(survey: Survey, group: GroupMembers, candidate: View, peer: Member) -> str:
