@@ -1,9 +1,13 @@
 """What an application needs around its functions: URLs, binding, scopes, methods and traces."""
 
 import asyncio
+import dataclasses
+import datetime
 import enum
 import functools
+import gc
 import inspect
+import os
 import pickle
 import threading
 import time
@@ -15,6 +19,7 @@ import pytest
 import redis
 
 from pyredis.caching import AsyncCache, Cache, CacheError, UnavailableError, cached
+from pyredis.testing import Server
 from tests.caching.helpers import broken, counter, eventually, is_refused
 
 variable = ContextVar("variable", default="nobody")
@@ -30,6 +35,12 @@ class Shop:
     @cached(shared_cache)
     def tax(country):
         return 20
+
+
+@dataclasses.dataclass
+class Repository[T]:
+    def model(self):
+        return self.__orig_class__.__args__[0].__name__
 
 
 def traced(client, commands):
@@ -175,7 +186,7 @@ def test_tenants_share_no_load_in_an_outage(pyredis_server):
         assert list(pool.map(read, "abab")) == list("abab")
 
 
-def test_a_traced_client_has_bulk_reads_and_with_a_scope_the_second_tier(pyredis_server):
+def test_a_traced_client_has_bulk_reads(pyredis_server):
     commands, keys = [], [f"key{number}" for number in range(100)]
     client = traced(pyredis_server.client(), commands)
     with Cache(client, timeout=60) as cache:
@@ -183,10 +194,81 @@ def test_a_traced_client_has_bulk_reads_and_with_a_scope_the_second_tier(pyredis
         commands.clear()
         assert cache.get_many(keys, broken) == dict.fromkeys(keys)
         assert len(commands) == 1
-    with Cache(client, scope=variable.get, local_size=9, timeout=60) as cache:
-        eventually(lambda: cache.get("k", lambda: 1) and cache.stats["local_hits"])
-        Cache(pyredis_server.client(), scope=variable.get).set("k", 2)
-        eventually(lambda: cache.get("k") == 2)
+
+
+class Proxy:
+    def __init__(self, clients):
+        self._clients = clients
+
+    def __getattr__(self, name):
+        return getattr(self._clients.get(variable.get(), self._clients["a"]), name)
+
+
+def router(clients):
+    """Return a client that sends each command where the proxy does, whatever its own pool."""
+    client = redis.Redis(connection_pool=clients["a"].connection_pool)
+    client.execute_command = lambda *args, **kwargs: Proxy(clients).execute_command(*args, **kwargs)
+    return client
+
+
+@pytest.mark.parametrize("route", [Proxy, router])
+def test_the_second_tier_keeps_no_value_of_a_server_that_it_does_not_hear(pyredis_server, route):
+    def is_settled():
+        cache.get("k", lambda: "old")
+        return cache.stats["local_hits"] or not cache._tier.size
+
+    with Server() as second:
+        client = route({"a": pyredis_server.client(), "b": second.client()})
+        with Cache(client, scope=variable.get, local_size=9, timeout=60) as cache:
+            with variable.set("a"):
+                eventually(is_settled)
+            with variable.set("b"):
+                assert [cache.get("k", lambda: "old") for _ in range(3)] == ["old"] * 3
+                second.client().delete("cache@b:k")
+                assert cache.get("k", lambda: "new") == "new"
+            assert bool(cache.stats["local_hits"]) == (route is Proxy)
+
+
+def test_a_tenant_has_one_name_as_a_number_and_as_a_member_of_an_enum(manual):
+    cache, _ = manual(scope=variable.get)
+    with variable.set(enum.Enum("Tenant", {"ACME": 7}, type=int).ACME):
+        cache.set("k", "old")
+        with variable.set(7):
+            cache.invalidate("k")
+        assert cache.get("k") is None
+
+
+@pytest.mark.skipif(not hasattr(os, "fork"), reason="needs fork")
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+def test_a_forked_child_leaves_the_connections_of_an_async_cache_alone(pyredis_server, monkeypatch):
+    monkeypatch.undo()  # The fixture that ends background jobs would keep the connections alive.
+
+    async def main():
+        async with AsyncCache.from_url(pyredis_server.url, timeout=5) as cache:
+            await cache.get("k")
+            if (child := os.fork()) == 0:
+                gc.collect()
+                os._exit(0)
+            os.waitpid(child, 0)
+            return await cache.get("k")
+
+    with Cache(pyredis_server.client(), timeout=60) as other:
+        other.set("k", 1)
+    assert asyncio.run(main()) == 1
+
+
+def test_objects_of_a_generic_class_with_other_type_arguments_share_no_result(manual):
+    model = cached(manual()[0])(Repository.model)
+    assert [model(Repository[kind]()) for kind in (int, str, int)] == ["int", "str", "int"]
+
+
+def test_a_time_keeps_its_instant_in_a_zone_that_states_its_standard_offset(manual):
+    class Zone(datetime.tzinfo):
+        def utcoffset(self, moment):
+            return datetime.timedelta(hours=2 if moment and moment.month == 7 else 1)
+
+    summer = datetime.datetime(2000, 7, 1, tzinfo=Zone())
+    assert manual()[0].get("k", lambda: summer) == summer
 
 
 def test_background_work_belongs_to_no_trace(pyredis_server, monkeypatch):
@@ -260,6 +342,7 @@ def test_a_failed_clear_is_repeated_and_hides_only_its_own_keys(pyredis_server, 
         (lambda user, page: (user, page), "its key= lacks the default page=1"),
         (lambda user, page=2: (user, page), "its key= lacks the default page=1"),
         (lambda user, *rest: (user, rest), "its key= does not name page"),
+        (lambda page=1, user=0: (user, page), "its key= has them in another order"),
     ],
 )
 def test_hidden_parameters_are_refused_with_both_cures(key, problem):

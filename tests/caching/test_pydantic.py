@@ -34,6 +34,14 @@ class Numbers(pydantic.RootModel[list[int]]):
     pass
 
 
+class Ranking(pydantic.RootModel[list[int]]):
+    _source: str = "default"
+
+
+OldUser = pydantic.create_model("User", __module__="version1")
+NewUser = pydantic.create_model("User", __module__="version2")
+
+
 class Login(pydantic.BaseModel):
     password: pydantic.SecretStr
 
@@ -81,3 +89,20 @@ def test_a_secret_reaches_neither_a_key_nor_a_value(manual):
         cached(cache)(echo)(login)
     with pytest.raises(SerializationError, match="a SecretStr is neither"):
         cache.set("k", login)
+
+
+@pytest.mark.parametrize("wrap", [lambda user: user, lambda user: Order[list[user]] | None])
+def test_generic_models_of_classes_with_one_name_stay_apart(manual, wrap):
+    kinds = [Order[wrap(user)] for user in (OldUser, NewUser)]
+    cache, _ = manual(classes=kinds)
+    empty = cached(cache, name="empty")(lambda kind: kind(lines=[]))
+    assert empty.key(kinds[0]) != empty.key(kinds[1])
+    assert empty.key(kinds[0](lines=[])) != empty.key(kinds[1](lines=[]))
+    assert [type(empty(kind)) for kind in kinds * 2] == kinds * 2
+
+
+def test_a_root_model_keeps_its_private_attributes(manual):
+    ranking = Ranking([1])
+    ranking._source = "votes"
+    copy = manual(classes=[Ranking])[0].get("k", lambda: ranking)
+    assert (copy, copy._source) == (ranking, "votes")
