@@ -109,7 +109,7 @@ class DataLoader:
     def _load_next(self) -> None:
         """Begin to load the next source of the plan, or finish the start. Raises LoadError."""
         sources = [source for source in self._plan.load if source.value not in self.sources]
-        openers = {
+        openers: dict[Source, Callable[[], Loading | AofLoading | None]] = {
             Source.SNAPSHOT: self._open_snapshot,
             Source.JOURNAL: self._open_journal,
             Source.AOF: self._open_aof,

@@ -290,7 +290,8 @@ class SimDisk:
         for name, data in files.items():
             modified_ns = data.modified_ns if isinstance(data, Content) else None
             file = self._names[name] = self._copied(data, modified_ns)
-            if (old := before.get(name)) and (old.modified_ns, old.data) == (modified_ns, data):
+            old = before.get(name)
+            if old is not None and old.modified_ns == modified_ns and old.data == file.data:
                 file.changed_ns = old.changed_ns
         self._folders = {_parent(name) for name in files if _parent(name)}
         self._durable_names = dict(self._names)
