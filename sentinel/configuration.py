@@ -271,7 +271,7 @@ _GLOBALS: Final = {
     ),
 }
 DIRECTIVES: Final = {
-    **{name: each._replace(phase=Phase.GLOBAL) for name, each in _GLOBALS.items()},
+    **{name: option._replace(phase=Phase.GLOBAL) for name, option in _GLOBALS.items()},
     "monitor": Directive(
         _monitor,
         "GROUP HOST PORT QUORUM",
@@ -396,7 +396,10 @@ def _saved_state(group: Group) -> object:
         group.vote.epoch,
         group.announced_primary.name,
         [*vars(settings).values(), *settings.renamed.items()],
-        [(each.name, each.link.host, each.link.ip, each.link.port) for each in group.members()],
+        [
+            (member.name, member.link.host, member.link.ip, member.link.port)
+            for member in group.members()
+        ],
     )
 
 
@@ -415,7 +418,7 @@ def _group_lines(group: Group) -> Iterable[tuple[str, str]]:
     yield "config-epoch", f"{name} {group.config_epoch}"
     yield "leader-epoch", f"{name} {group.vote.epoch}"
     replicas = (node for node in group.nodes() if node is not primary)
-    for address in dict.fromkeys(_address(group, each) for each in replicas):
+    for address in dict.fromkeys(_address(group, replica) for replica in replicas):
         yield "known-replica", f"{name} {address}"
     for peer in group.peers.values():
         yield "known-sentinel", f"{name} {_address(group, peer)} {word(peer.run_id)}"

@@ -133,7 +133,7 @@ class Sentinel:
             self._save_ms if shared.has_unsaved else None,
             self.tilt.ends_ms if shared.in_tilt else None,
         )
-        self._due_ms = min((each for each in times if each is not None), default=None)
+        self._due_ms = min((time_ms for time_ms in times if time_ms is not None), default=None)
         return self._due_ms
 
     def take(self) -> list[Action]:

@@ -25,4 +25,6 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     OpenSlots,
     FastDetection,
 )
-ha_extensions.check_registered("cluster", ha_extensions.CLUSTER, [each.name for each in EXTENSIONS])
+ha_extensions.check_registered(
+    "cluster", ha_extensions.CLUSTER, [extension.name for extension in EXTENSIONS]
+)

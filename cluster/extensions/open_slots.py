@@ -76,8 +76,8 @@ class OpenSlots(Extension):
         return NEVER
 
     def _successor(self, node: KnownNode) -> KnownNode | None:
-        others = [each for each in self.cluster.voters() if each is not self.cluster.myself]
-        return next((each for each in others if each.is_successor_of(node)), None)
+        others = [voter for voter in self.cluster.voters() if voter is not self.cluster.myself]
+        return next((voter for voter in others if voter.is_successor_of(node)), None)
 
     def _open_slots(self) -> list[OpenSlot]:
         moves = []

@@ -61,7 +61,9 @@ class ReplicaWatch:
         if self._offset is None:
             return True
         primary = self._node.replication.primary
-        followers = sum(not (each.uses_sync or each.rdb_only) for each in primary.replicas.values())
+        followers = sum(
+            not (replica.uses_sync or replica.rdb_only) for replica in primary.replicas.values()
+        )
         return primary.acks.count_acked(self._offset) >= followers
 
 

@@ -308,7 +308,9 @@ class Migrations(StateMachineComponent):
 
     def channel_of(self, session: Session) -> Channel | None:
         """Return the channel whose commands a session runs on this target, or None."""
-        channels = (each for each, stream in self._incoming.items() if stream.session is session)
+        channels = (
+            channel for channel, stream in self._incoming.items() if stream.session is session
+        )
         return next(channels, None)
 
     def on_end_of(self, channel: Channel) -> None:

@@ -406,7 +406,9 @@ class Target(Task):
         self._reset_attempt()
 
     def _link(self, channel: Channel) -> int:
-        return next(link for link, each in self._channels.items() if each is channel)
+        return next(
+            link for link, link_channel in self._channels.items() if link_channel is channel
+        )
 
     def _send(self, channel: Channel, *words: bytes) -> None:
         wire = encode_command((b"CLUSTER", b"SYNCSLOTS", *words))

@@ -229,7 +229,7 @@ class Cluster:
         before = shard.slots
         if node is not None and not node.slots:
             # See ``rules/replica_migration.py``.
-            node.had_replicas |= any(each.primary is not None for each in self.nodes.values())
+            node.had_replicas |= any(node.primary is not None for node in self.nodes.values())
         self.table.assign(slots, node)
         if node is shard:
             self.transit_slots &= ~slots

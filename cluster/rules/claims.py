@@ -116,7 +116,7 @@ def take_over(cluster: Cluster, imported: int) -> None:
 def may_follow(cluster: Cluster, primary: KnownNode) -> bool:
     """Return whether our shard has no slots, so that this node can follow ``primary``."""
     has_slots = cluster.myself.shard.slots != 0
-    return not has_slots and all(each.may_follow(primary) for each in cluster.extensions)
+    return not has_slots and all(extension.may_follow(primary) for extension in cluster.extensions)
 
 
 def send_update(cluster: Cluster, sender: KnownNode, config_epoch: int, claimed: int) -> bool:

@@ -62,7 +62,9 @@ def _ping_extensions(cluster: Cluster, receiver: KnownNode) -> tuple[PingExtensi
             found.append(messages.extension(messages.FORGOTTEN, data))
     found.append(messages.extension(messages.SHARD_ID, cluster.myself.shard_id.encode()))
     # In Valkey this type of extension holds an address, so Valkey must not get the secret.
-    sends_secret = any(messages.is_internal_secret(each) for each in receiver.ping_extensions)
+    sends_secret = any(
+        messages.is_internal_secret(extension) for extension in receiver.ping_extensions
+    )
     if receiver.is_pyredis or sends_secret:
         found.append(messages.extension(messages.INTERNAL_SECRET, cluster.internal_secret))
     return tuple(found)

@@ -98,7 +98,7 @@ def _has_moved(cluster: Cluster, link: Link) -> bool:
     own_host = cluster.myself.host
     if link.local_host == own_host:
         return False
-    return not own_host or all(each.local_host != own_host for each in cluster.bus.links.values())
+    return not own_host or all(link.local_host != own_host for link in cluster.bus.links.values())
 
 
 def on_wrong_id(cluster: Cluster, link: Link, peer: Peer) -> None:
@@ -115,22 +115,26 @@ def apply_ping_extensions(
     cluster: Cluster, sender: KnownNode, before: tuple[PingExtension, ...]
 ) -> None:
     """Apply a node's new ping extensions (``heartbeats.py``). ``before`` are its previous ones."""
-    texts = {each.type: each.text for each in sender.ping_extensions if messages.is_word(each.text)}
+    texts = {
+        extension.type: extension.text
+        for extension in sender.ping_extensions
+        if messages.is_word(extension.text)
+    }
     # A restarted node sends no extensions until it knows that we support them, so we keep its
     # names. Only for Redis 7.0, which sends no shard ID, does their absence mean "no host name".
-    has_sent_shard_id = any(each.type == messages.SHARD_ID for each in before)
+    has_sent_shard_id = any(extension.type == messages.SHARD_ID for extension in before)
     if sender.ping_extensions or not has_sent_shard_id:
         sender.hostname = texts.get(messages.HOSTNAME, "")
         sender.human_name = texts.get(messages.HUMAN_NAME, "")
     sender.shard_id = texts.get(messages.SHARD_ID, sender.shard_id)
     if sender is cluster.myself.primary:  # A replica has the shard ID of its primary.
         cluster.myself.shard_id = sender.shard_id or cluster.myself.shard_id
-    for each in sender.ping_extensions:
-        if messages.is_internal_secret(each):
+    for extension in sender.ping_extensions:
+        if messages.is_internal_secret(extension):
             # All nodes adopt the smallest secret, and so end up with the same one.
-            cluster.internal_secret = min(cluster.internal_secret, each.data)
-        elif each.type == messages.FORGOTTEN and len(each.data) == BAN.size:
-            raw_id, left_s = BAN.unpack(each.data)
+            cluster.internal_secret = min(cluster.internal_secret, extension.data)
+        elif extension.type == messages.FORGOTTEN and len(extension.data) == BAN.size:
+            raw_id, left_s = BAN.unpack(extension.data)
             on_ban(cluster, raw_id.decode("latin-1"), 1000 * left_s)
     cluster.changed()
 

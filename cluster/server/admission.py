@@ -126,8 +126,8 @@ class Admission:
         else:
             is_asking = self._use_asking(session, name) or is_asking
         requests = requests_of(session, entry, argv)
-        stored = [key for each in requests for key in _keys(*each)]
-        keys = stored + [channel for each in requests for channel in _channels(*each)]
+        stored = [key for request in requests for key in _keys(*request)]
+        keys = stored + [channel for request in requests for channel in _channels(*request)]
         if not keys or self._routes.serves(keys):
             return None
         request = Request(

@@ -78,10 +78,16 @@ def command_table(renamed: Iterable[tuple[str, str]] = ()) -> Table:
 def _overrides() -> dict[str, Override]:
     """Return the commands that work differently in cluster mode."""
     handlers: dict[str, Handler] = {
-        **{f"CLUSTER {name}": _handler(each) for name, each in _SUBCOMMANDS.items()},
-        **{f"CLUSTER {name}": partial(_assign, each) for name, each in _ASSIGNMENTS.items()},
-        **{f"CLUSTER {name}": each for name, each in _TIMELESS.items()},
-        **{f"CLUSTER {name}": _handler_with_ports(each) for name, each in _WITH_PORTS.items()},
+        **{f"CLUSTER {name}": _handler(subcommand) for name, subcommand in _SUBCOMMANDS.items()},
+        **{
+            f"CLUSTER {name}": partial(_assign, assignment)
+            for name, assignment in _ASSIGNMENTS.items()
+        },
+        **{f"CLUSTER {name}": handler for name, handler in _TIMELESS.items()},
+        **{
+            f"CLUSTER {name}": _handler_with_ports(subcommand)
+            for name, subcommand in _WITH_PORTS.items()
+        },
         "CLUSTER COUNTKEYSINSLOT": _countkeysinslot,
         "CLUSTER HELP": lambda ctx: help_reply(ctx, "CLUSTER"),
         "CLUSTER INFO": _info,

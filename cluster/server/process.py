@@ -151,7 +151,7 @@ class ClusterServer(DataServer):
 
     def _reject_tls_change(self) -> None:
         """Reject a change of ``tls-cluster``: the bus port would change and drop all links."""
-        if any(each.tls != self.config.tls_cluster for each in self._bus):
+        if any(listener.tls != self.config.tls_cluster for listener in self._bus):
             raise ConfigError("The cluster bus is open: restart the node to change tls-cluster")
 
     def ready(self) -> None:

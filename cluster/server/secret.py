@@ -189,7 +189,10 @@ class Authenticator:
             for channel in self._channels.values()
             if not channel.is_open and type(channel.opening) is Accepted
         ]
-        return [self._reject(each, refusals.UNPROVEN) for each in unproven[:-UNPROVEN_MAX]]
+        return [
+            self._reject(unproven_link, refusals.UNPROVEN)
+            for unproven_link in unproven[:-UNPROVEN_MAX]
+        ]
 
     def _add_channel(self, opening: _Opening) -> _Channel:
         channel = _Channel(opening, self._access, self._engine.monotonic_ms)
@@ -255,7 +258,7 @@ class Authenticator:
         """Agree on the secret and derive the keys. Return False if the hello is incomplete."""
         buffer, secret = channel.buffer, self._access.secret()
         _check_notice(channel)
-        if not any(each.startswith(buffer[: len(MAGIC)]) for each in (MAGIC, NOTICE)):
+        if not any(prefix.startswith(buffer[: len(MAGIC)]) for prefix in (MAGIC, NOTICE)):
             raise _RefusedError(Refusal.UNCHECKED if secret is None else Refusal.MISSING)
         if len(buffer) < HELLO_BYTES:
             return False

@@ -144,8 +144,8 @@ class Service(StateMachineComponent):
         """Pass a link event or a tick to the state machine, and perform its actions."""
         if self.engine.exit_status is not None:
             return  # The file is final, so no later packet may reveal a new epoch or a vote.
-        for each in self.authenticator.incoming(event):
-            self._perform_step(self.machine.step(self.engine.monotonic_ms, each))
+        for authenticated in self.authenticator.incoming(event):
+            self._perform_step(self.machine.step(self.engine.monotonic_ms, authenticated))
 
     def take_actions(self) -> list[LinkAction]:
         """Return and clear the buffered link actions, sealed where a link has a secret."""

@@ -36,7 +36,7 @@ def nodes(cluster: Cluster, *, is_tls: bool = False) -> Reply:
     """Return one line for each known node and each handshake: CLUSTER NODES."""
     peers = [*cluster.nodes.values(), *cluster.handshakes.values()]
     return Verbatim(
-        b"".join(describe(cluster, each, is_tls=is_tls).encode() + b"\n" for each in peers)
+        b"".join(describe(cluster, peer, is_tls=is_tls).encode() + b"\n" for peer in peers)
     )
 
 

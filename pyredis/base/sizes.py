@@ -22,7 +22,7 @@ _measure: Callable[[object], int] = sys.getsizeof
 @cache
 def instance_size(kind: type) -> int:
     """Return the bytes of an instance of a class with slots in 64-bit CPython; 0 without slots."""
-    names = {name for each in kind.__mro__ for name in vars(each).get("__slots__", ())}
+    names = {name for ancestor in kind.__mro__ for name in vars(ancestor).get("__slots__", ())}
     return _HEAD_BYTES + _ATTRIBUTE_BYTES * len(names) if names else 0
 
 

@@ -57,7 +57,7 @@ def quoted(text: str) -> str:
 
 def as_words(*words: str) -> str:
     """Join words for a configuration file, and quote those that it would not read back."""
-    return " ".join(each if re.fullmatch(r"[!#-&(-~]+", each) else quoted(each) for each in words)
+    return " ".join(word if re.fullmatch(r"[!#-&(-~]+", word) else quoted(word) for word in words)
 
 
 def _lenient(word: str) -> int | None:

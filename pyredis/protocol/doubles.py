@@ -91,7 +91,7 @@ def format_grisu(x: float) -> bytes:
     below = mantissa - int(ldexp(magnitude - nextafter(magnitude, 0), -exponent)) // 2
     above = mantissa + int(ldexp(ulp(magnitude), -exponent)) // 2
     power, factor, fraction_bits = _grisu_power(exponent)
-    low, middle, high = ((each * factor + 2**63) // 2**64 for each in (below, mantissa, above))
+    low, middle, high = ((bound * factor + 2**63) // 2**64 for bound in (below, mantissa, above))
     low, high = low + 1, high - 1  # each product may be wrong by one
     place = 9
     unit = 10**9 * 2**fraction_bits  # the last digit counts units of 10**place

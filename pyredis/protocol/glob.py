@@ -53,7 +53,7 @@ _CHOICE: Final = re.compile(rb"[*?\[\\]")
 
 _EXACT: Final[tuple[ByteSet, ...]] = tuple(1 << byte for byte in range(256))
 _FOLDED: Final[tuple[ByteSet, ...]] = tuple(
-    sum({1 << each for each in bytes([byte]).lower() + bytes([byte]).upper()})
+    sum({1 << variant for variant in bytes([byte]).lower() + bytes([byte]).upper()})
     for byte in range(256)
 )
 _BIT_AS_DIGIT: Final = tuple(
@@ -404,7 +404,7 @@ def compile_search(names: Sequence[bytes]) -> Callable[[bytes], list[bytes]]:
         state &= ends
         ends ^= state
         found = re.finditer("1", f"{state:b}"[::-1]) if state else ()
-        return [text[text.rfind(0, 0, each.start()) + 1 : each.start()] for each in found]
+        return [text[text.rfind(0, 0, match.start()) + 1 : match.start()] for match in found]
 
     return search
 

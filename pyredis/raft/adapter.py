@@ -75,7 +75,7 @@ class Adapter(Raft, ABC):
         for action in actions:
             match action:
                 case Send(peer, AppendEntries() as request) if peer in requests:
-                    first = min(request, requests[peer], key=lambda each: each.prev_log_index)
+                    first = min(request, requests[peer], key=lambda request: request.prev_log_index)
                     entries = self.log.entries_from(first.prev_log_index + 1)
                     requests[peer] = first._replace(entries=entries)
                 case Send(peer, AppendEntries() as request):

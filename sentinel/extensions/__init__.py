@@ -21,14 +21,18 @@ EXTENSIONS: Final[tuple[type[Extension], ...]] = (
     EarlyDemotion,
 )
 ha_extensions.check_registered(
-    "sentinel", ha_extensions.SENTINEL, [each.name for each in EXTENSIONS]
+    "sentinel", ha_extensions.SENTINEL, [extension.name for extension in EXTENSIONS]
 )
 
 
 def attach(group: Group) -> None:
     """Give a group the extensions that the settings select. Those that it has keep their state."""
-    selected = [each for each in EXTENSIONS if each.name in group.shared.settings.ha_extensions]
-    present = {type(each): each for each in group.extensions.active}
+    selected = [
+        extension
+        for extension in EXTENSIONS
+        if extension.name in group.shared.settings.ha_extensions
+    ]
+    present = {type(extension): extension for extension in group.extensions.active}
     # SENTINEL FAILOVER COORDINATED uses the same points, but only acts on that command.
     kinds: list[type[Extension]] = [CoordinatedFailover, *selected]
     group.extensions.active = [present.get(kind) or kind(group) for kind in kinds]

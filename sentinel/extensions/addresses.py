@@ -95,7 +95,9 @@ def _has_moved(group: Group, report: Report) -> bool:
     old = group.primary
     if not report.is_primary or not old.is_down or old.link.is_open or group.failover.is_active:
         return False
-    followed = {each.report.replids[:1] for each in group.replicas.values() if not each.is_down}
+    followed = {
+        replica.report.replids[:1] for replica in group.replicas.values() if not replica.is_down
+    }
     is_followed = bool(report.replids) and followed == {report.replids[:1]}
     return is_followed or (bool(report.run_id) and report.run_id == old.run_id)
 

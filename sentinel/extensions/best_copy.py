@@ -89,7 +89,7 @@ class BestCopy(Extension):
             if copy.defect:
                 selection.remarks[nodes[copy.name]] = f"it {copy.defect}"
         # Clients may already have written to a server that has taken over.
-        order = (nodes[each.name] for each in ranked)
+        order = (nodes[entry.name] for entry in ranked)
         selection.eligible = sorted(
             order, key=lambda node: not holdings.has_taken_over(group, node)
         )

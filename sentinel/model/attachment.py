@@ -76,19 +76,19 @@ class Extensions:
     @property
     def is_eager(self) -> bool:
         """Whether any extension is eager."""
-        return any(each.is_eager for each in self.active)
+        return any(extension.is_eager for extension in self.active)
 
     def primary_down_at(self) -> list[tuple[int, SdownReason]]:
         """Return the further times from which the primary is SDOWN."""
-        return [limit for each in self.active for limit in each.primary_down_at()]
+        return [limit for extension in self.active for limit in extension.primary_down_at()]
 
     def act(self, now_ms: int) -> None:
         """Let each extension do what is due."""
-        self.due_ms = min([each.act(now_ms) for each in self.active], default=NEVER)
+        self.due_ms = min([extension.act(now_ms) for extension in self.active], default=NEVER)
 
     def delay(self, now_ms: int) -> Delay | None:
         """Return the longest delay that has not ended, or None."""
-        delays = [delay for each in self.active if (delay := each.delay(now_ms))]
+        delays = [delay for extension in self.active if (delay := extension.delay(now_ms))]
         longest = max(delays, default=None)
         if longest is None or longest.end_ms <= now_ms:
             return None
@@ -97,9 +97,9 @@ class Extensions:
 
     def revise(self, now_ms: int, selection: Selection) -> None:
         """Let each extension change the selection, in order."""
-        for each in self.active:
-            each.revise(now_ms, selection)
+        for extension in self.active:
+            extension.revise(now_ms, selection)
 
     def admits(self, node: MonitoredNode) -> bool:
         """Return whether all extensions admit a server."""
-        return all(each.admits(node) for each in self.active)
+        return all(extension.admits(node) for extension in self.active)

@@ -17,20 +17,20 @@ def record(group: Group, node: MonitoredNode) -> None:
     """Note the replication IDs in the INFO that a server has just sent."""
     report = node.report
     if node is group.primary and report.is_primary and not report.guard_state:
-        known = [each for each in group.replids if each not in report.replids]
+        known = [replid for replid in group.replids if replid not in report.replids]
         group.replids = [*known, *report.replids][-REPLIDS_MAX:]
     node.has_shared_history = node.has_shared_history or shares_history(group, node)
 
 
 def shares_history(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server has a replication ID of one of the group's primaries."""
-    return any(each in group.replids for each in node.report.replids)
+    return any(replid in group.replids for replid in node.report.replids)
 
 
 def has_latest_history(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server shares a replication ID with the primary's last INFO."""
     report = group.primary.report
-    return report.is_primary and any(each in report.replids for each in node.report.replids)
+    return report.is_primary and any(replid in report.replids for replid in node.report.replids)
 
 
 def follows_external(group: Group, node: MonitoredNode) -> bool:

@@ -61,7 +61,7 @@ def holding(group: Group, node: MonitoredNode) -> Holding:
         return Holding.FOREIGN
     # It has followed a member under an ID that we have not seen: we have just started, or the
     # primary has. That counts unless another replica has better proof.
-    has_better = any(shares_history(group, each) for each in _linked_replicas(group))
+    has_better = any(shares_history(group, replica) for replica in _linked_replicas(group))
     return Holding.OLD_DATA if has_better else Holding.HISTORY
 
 
@@ -77,7 +77,7 @@ def _linked_replicas(group: Group) -> list[MonitoredNode]:
 
 def _is_ahead_of_linked(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server has all writes of each connected replica, and more."""
-    own, others = node.report.data, [each.report.data for each in _linked_replicas(group)]
+    own, others = node.report.data, [replica.report.data for replica in _linked_replicas(group)]
     return bool(others) and all(own and other and own.is_ahead_of(other) for other in others)
 
 
@@ -87,7 +87,7 @@ def _differs_from_group(group: Group, node: MonitoredNode) -> bool:
     The address that it follows proves nothing: that may lead to the primary, through NAT.
     """
     siblings = [n for n in _linked_replicas(group) if group.primary.is_at(*n.report.primary)]
-    known = {*group.replids, *(replid for each in siblings for replid in each.report.replids)}
+    known = {*group.replids, *(replid for sibling in siblings for replid in sibling.report.replids)}
     return bool(known) and known.isdisjoint(node.report.replids)
 
 
@@ -101,8 +101,8 @@ def _is_superseded(group: Group, node: MonitoredNode) -> bool:
     """
     keys_needed = max(1, node.report.key_count / 2)
     return not has_latest_history(group, node) and any(
-        has_latest_history(group, each) and each.report.key_count >= keys_needed
-        for each in _linked_replicas(group)
+        has_latest_history(group, replica) and replica.report.key_count >= keys_needed
+        for replica in _linked_replicas(group)
     )
 
 
@@ -177,5 +177,5 @@ def _was_promoted_during_failure(group: Group, node: MonitoredNode) -> bool:
 def _was_ahead_of_all(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server left the replicas' history at an offset that none has reached."""
     replid, offset = node.report.replica_position
-    others = [each.report.replica_position for each in _linked_replicas(group)]
+    others = [replica.report.replica_position for replica in _linked_replicas(group)]
     return bool(others) and all(other == replid and end < offset for other, end in others)

@@ -82,7 +82,7 @@ def read(text: bytes, last: Report = _NO_REPORT) -> Report:
         failover=fields.get("master_failover_state", ""),
         priority=last.priority,
         replica_offset=last.replica_offset,
-        replids=tuple(each for each in replids if each.strip("0")),
+        replids=tuple(replid for replid in replids if replid.strip("0")),
         is_empty=b":keys=" not in keyspace and bool(has_keyspace),
         key_count=sum(map(int, _KEYS.findall(keyspace))),
         uptime_ms=1000 * _number(fields, "uptime_in_seconds"),

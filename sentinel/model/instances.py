@@ -181,9 +181,9 @@ class MonitoredNode(Instance):
         def on_exec_reply(now_ms: int, reply: Reply) -> None:
             note_error(now_ms, reply)  # EXECABORT; the reply to the rejected command has the cause
             results = reply if type(reply) is list else []
-            for command, each in zip(commands, results, strict=False):
+            for command, result in zip(commands, results, strict=False):
                 if command[0] == "SLAVEOF" or command[:2] == ("FAILOVER", "TO"):
-                    note_error(now_ms, each)
+                    note_error(now_ms, result)
             first_and_last = dict.fromkeys(errors[:1] + errors[-1:])  # without a duplicate
             self.command_error = " / ".join(first_and_last)[:_ERROR_MAX]
             self._report_at_reply = self.report

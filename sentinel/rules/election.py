@@ -178,7 +178,9 @@ def tally(group: Group, now_ms: int) -> Tally:
     peers = [peer for peer in group.peers.values() if detection.has_answered(group, now_ms, peer)]
     votes = [group.vote] + [peer.reported_vote for peer in peers]
     # ``leader`` is empty in a vote from before a restart, of which only the epoch was saved.
-    chosen = [each.leader for each in votes if each.leader and each.epoch == group.failover.epoch]
+    chosen = [
+        ballot.leader for ballot in votes if ballot.leader and ballot.epoch == group.failover.epoch
+    ]
     return Tally(tuple(chosen), votes_needed(count_voters(group), group.settings.quorum))
 
 

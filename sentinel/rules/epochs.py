@@ -47,9 +47,9 @@ def begin(group: Group, epoch: int) -> None:
 def _report(group: Group, epoch: int) -> None:
     group.emit(EpochAdvanced(group.name, epoch))
     # If we are a candidate in any group, we must now ask for votes in the new epoch.
-    for each in group.shared.groups:
-        if each.failover.is_undecided:
-            each.schedule_rules()
+    for other in group.shared.groups:
+        if other.failover.is_undecided:
+            other.schedule_rules()
 
 
 def admit(shared: Shared, epoch: int) -> bool:

@@ -341,7 +341,7 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
     new = _parse_settings(words)
     if new.get("resolve_hostnames") is False:
         # Redis accepts this, and writes a file that it cannot read again.
-        for member in (each for group in sentinel.groups.values() for each in group.members()):
+        for member in (member for group in sentinel.groups.values() for member in group.members()):
             if not member.link.ip:
                 raise Error(f"ERR Can't disable resolve-hostnames: '{member.host}' has no address")
     for attribute, value in new.items():
@@ -365,7 +365,9 @@ def set_settings(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:
 def get_periods(sentinel: Sentinel) -> dict[bytes, bytes]:
     """Handle SENTINEL DEBUG without arguments: return the timing parameters in milliseconds."""
     periods = sentinel.shared.periods
-    return {name.encode(): b"%d" % getattr(periods, each) for name, each in PERIODS.items()}
+    return {
+        name.encode(): b"%d" % getattr(periods, attribute) for name, attribute in PERIODS.items()
+    }
 
 
 def set_periods(sentinel: Sentinel, now_ms: int, words: Sequence[str]) -> None:

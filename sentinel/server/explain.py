@@ -65,7 +65,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         "replicas": _replicas(group, now_ms),
         "last-attempt": group.failover.outcome,
         "rejected-commands": [
-            f"{each.name}: {each.command_error}" for each in group.nodes() if each.command_error
+            f"{node.name}: {node.command_error}" for node in group.nodes() if node.command_error
         ],
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),

@@ -28,7 +28,7 @@ def python_command(*arguments: str) -> tuple[str, ...]:
 def child_environment(variables: Mapping[str, str]) -> dict[str, str]:
     """Return our environment with more variables. A child imports this very copy of pyredis."""
     inherited = os.environ.get("PYTHONPATH", "").split(os.pathsep)
-    paths = [os.path.abspath(each) for each in inherited if each]
+    paths = [os.path.abspath(folder) for folder in inherited if folder]
     # An editable installation finds pyredis without searching the checkout, and so will the child.
     if _ROOT in map(os.path.abspath, sys.path):
         paths.insert(0, _ROOT)
@@ -42,9 +42,9 @@ def child_module_path() -> list[str]:
     unless pyredis itself is there. The standard library comes first: pytest puts the folders of
     tests before it, but only after it has imported modules that a child has yet to import.
     """
-    paths = [os.path.abspath(each) for each in sys.path]
-    paths = [each for each in paths if each == _ROOT or not _is_current_folder(each)]
-    return sorted(paths, key=lambda each: not _is_standard_library(each))
+    paths = [os.path.abspath(folder) for folder in sys.path]
+    paths = [folder for folder in paths if folder == _ROOT or not _is_current_folder(folder)]
+    return sorted(paths, key=lambda folder: not _is_standard_library(folder))
 
 
 def _is_current_folder(path: str) -> bool:

@@ -192,7 +192,10 @@ def _confine(*, has_memory_limit: bool) -> Restrictions:
     libc = ctypes.CDLL(None)
 
     def call(function: str, *arguments: int | bytes) -> int:
-        words = (ctypes.c_long(each) if isinstance(each, int) else each for each in arguments)
+        words = (
+            ctypes.c_long(argument) if isinstance(argument, int) else argument
+            for argument in arguments
+        )
         return int(getattr(libc, function)(*words))
 
     # Both mechanisms require this flag, so a failure here shows in their results.

@@ -143,10 +143,10 @@ def select(
     ``select.select`` is compiled for at most 512 sockets. Winsock has no such limit: its ``fd_set``
     is a count followed by that many sockets, and it leaves only the ready ones in there.
     """
-    sets = [array(_WORD, (len(each), *each)) for each in (readers, writers, writers)]
+    sets = [array(_WORD, (len(sockets), *sockets)) for sockets in (readers, writers, writers)]
     timeout = struct.pack("ll", *divmod(round(timeout_s * 1e6), 1_000_000))
-    _select(0, *(each.buffer_info()[0] for each in sets), timeout)
-    readable, writable, failed = (each[1 : 1 + each[0]].tolist() for each in sets)
+    _select(0, *(fd_set.buffer_info()[0] for fd_set in sets), timeout)
+    readable, writable, failed = (fd_set[1 : 1 + fd_set[0]].tolist() for fd_set in sets)
     return readable, writable + failed
 
 

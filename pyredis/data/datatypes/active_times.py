@@ -21,9 +21,9 @@ def encode(value: object) -> bytes:
     if type(value) is not Stream:
         return b""
     consumers = _consumers(value)
-    if all(each.active_ms == each.seen_ms for each in consumers):
+    if all(consumer.active_ms == consumer.seen_ms for consumer in consumers):
         return b""
-    return b" ".join(b"%d" % each.active_ms for each in consumers)
+    return b" ".join(b"%d" % consumer.active_ms for consumer in consumers)
 
 
 def apply(value: object, field: bytes) -> None:

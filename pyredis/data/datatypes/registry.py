@@ -77,7 +77,7 @@ def _decode_module_value(source: Source, limits: Limits) -> Any:
 def _decode_array(source: Source, limits: Limits) -> Any:
     """Read an array. Its type is imported on first use, like those of modules."""
     load(ARRAYS.path)
-    record = next(each for each in BY_CLASS.values() if codes.ARRAY in each.decoders)
+    record = next(datatype for datatype in BY_CLASS.values() if codes.ARRAY in datatype.decoders)
     return record.decoders[codes.ARRAY](source, limits)
 
 

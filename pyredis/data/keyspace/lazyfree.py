@@ -134,7 +134,7 @@ class LazyFree:
     def _free_keys(self, data: dict[bytes, Value]) -> Iterator[None]:
         """Free one chunk of a flushed database's keys, with their values."""
         count = min(_CHUNK, len(data))
-        large = [each for each in _take_chunk(data) if _size(each) > SMALL_MAX]
+        large = [element for element in _take_chunk(data) if _size(element) > SMALL_MAX]
         self._finished(count - len(large))
         yield
         while large:

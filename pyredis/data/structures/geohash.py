@@ -229,7 +229,7 @@ class Circle:
     def select(self, candidates: list[Found]) -> list[Found]:
         """Return the candidates that are inside the circle."""
         radius_m = self._radius_m
-        return [each for each in candidates if each[0] <= radius_m]
+        return [candidate for candidate in candidates if candidate[0] <= radius_m]
 
 
 class Box:

@@ -266,9 +266,9 @@ def filter_members(
 def union(sets: Sequence[Set]) -> Iterable[bytes]:
     """Return the union of the sets, in numeric order if all of them are intsets. O(n)."""
     found: dict[bytes, None] = {}
-    for each in dict.fromkeys(sets):  # a request can repeat a key
-        found |= each.members
-    if all(each.form == INTSET for each in sets):
+    for operand in dict.fromkeys(sets):  # a request can repeat a key
+        found |= operand.members
+    if all(operand.form == INTSET for operand in sets):
         return sorted(found, key=int)
     return found
 

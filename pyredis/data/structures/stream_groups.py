@@ -261,7 +261,7 @@ class ConsumerGroup:
             if entry_id in stream:
                 found[entry_id] = released
         if self._deliveries is None:
-            self._deliveries = [(nack.time_ms, each) for each, nack in self.pending.items()]
+            self._deliveries = [(nack.time_ms, entry_id) for entry_id, nack in self.pending.items()]
             heapify(self._deliveries)
         heap = self._deliveries
         valid = []

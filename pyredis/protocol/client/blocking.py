@@ -89,10 +89,10 @@ class TransportError(ClientError):
 def to_argv(arguments: Iterable[object]) -> list[bytes]:
     """Convert command arguments to bytes. Anything but bytes is formatted with ``str``."""
     return [
-        bytes(each)
-        if isinstance(each, (bytes, bytearray))
-        else str(each).encode("utf-8", "surrogateescape")
-        for each in arguments
+        bytes(argument)
+        if isinstance(argument, (bytes, bytearray))
+        else str(argument).encode("utf-8", "surrogateescape")
+        for argument in arguments
     ]
 
 

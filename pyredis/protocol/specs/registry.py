@@ -353,7 +353,9 @@ class Catalog:
             if not child and parent in built_in:
                 raise ValueError(f"{parent} is defined twice")
             built_in.setdefault(parent, {})[spec.name] = spec
-        self.built_in = {name: tuple(each.values()) for name, each in built_in.items()}
+        self.built_in = {
+            name: tuple(subcommands.values()) for name, subcommands in built_in.items()
+        }
         self.families = families
         self.family_of = {name: family for family in families for name in family.commands()}
         names = [*self.built_in, *self.family_of]

@@ -119,8 +119,12 @@ RELEASES: Final = {
     release.name: release
     for release in [
         NEWEST,
-        *[Release(product, each) for product, listed in _OLDER.items() for each in listed.split()],
+        *[
+            Release(product, version)
+            for product, listed in _OLDER.items()
+            for version in listed.split()
+        ],
     ]
 }
 """All releases by name. Those of one product are sorted from the newest to the oldest."""
-NEWEST_VALKEY: Final = next(each for each in RELEASES.values() if each.product == "valkey")
+NEWEST_VALKEY: Final = next(release for release in RELEASES.values() if release.product == "valkey")

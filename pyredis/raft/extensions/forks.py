@@ -65,7 +65,7 @@ class Origins:
         """Keep the openings that a snapshot with this last entry is about to replace."""
         is_own_snapshot = self._log.term_at(index) == term
         lineage = self.lineage() if is_own_snapshot else self.of_leader
-        self.of_snapshot = tuple(each for each in lineage if each.log_index <= index)
+        self.of_snapshot = tuple(opening for opening in lineage if opening.log_index <= index)
 
 
 class ForkGuard:
@@ -114,10 +114,14 @@ class ForkGuard:
         return has_other or request.term in self._terms_with_two_leaders(lineage)
 
     def _terms_with_two_leaders(self, lineage: Lineage) -> list[int]:
-        own = {each.term: each for each in self._origins.lineage()}
-        return [each.term for each in lineage if each.term in own and own[each.term] != each]
+        own = {opening.term: opening for opening in self._origins.lineage()}
+        return [
+            opening.term
+            for opening in lineage
+            if opening.term in own and own[opening.term] != opening
+        ]
 
 
 def _opening_before(lineage: Lineage, index: int) -> Opening | None:
     """Return the opening of the term into which an index falls; None if that is too long ago."""
-    return max((each for each in lineage if each.log_index <= index), default=None)
+    return max((opening for opening in lineage if opening.log_index <= index), default=None)

@@ -55,7 +55,7 @@ class Admission:
                 return POSTPONED
         if name == "EXEC":
             requests = requests_of(session, entry, argv)
-            if not (session.watching or any(uses_data(*each) for each in requests)):
+            if not (session.watching or any(uses_data(*request) for request in requests)):
                 return None
         elif not uses_data(entry, argv):
             return None

@@ -101,7 +101,7 @@ def message_of(kind: Any, words: Sequence[bytes]) -> Any:
 def lineage_of(text: bytes) -> Lineage:
     """Decode what follows the group ID and its comma. Raises ValueError."""
     openings = text.split(b",", TERMS_KEPT - 1)
-    return tuple(message_of(Opening, each.split(b":")) for each in openings)
+    return tuple(message_of(Opening, encoded.split(b":")) for encoded in openings)
 
 
 def host_and_port(member: str) -> tuple[str, int]:
@@ -276,7 +276,7 @@ class Link:
             self._introduced_term = request.term
         elif not isinstance(request, PreVote | RequestVote):
             return b""
-        return b"".join(b",%d:%d:%d" % each for each in self._origins.lineage())
+        return b"".join(b",%d:%d:%d" % opening for opening in self._origins.lineage())
 
     def login(self) -> list[bytes]:
         """Return the encoded commands that log in as a replica would, and introduce this member."""

@@ -87,7 +87,9 @@ class Handover:
         followers = status.followers(service)
         if not followers:
             raise Error("ERR FAILOVER requires connected replicas.")
-        candidates = [each for each in followers if target in (None, host_and_port(each))]
+        candidates = [
+            follower for follower in followers if target in (None, host_and_port(follower))
+        ]
         if not candidates:
             raise Error("ERR FAILOVER target HOST and PORT is not a replica.")
         service.raft.now_ms = service.engine.monotonic_ms
@@ -214,15 +216,15 @@ class RaftKind(NodeKind[RaftNode]):
         """Return the one of ``raft-nodes`` that is this server."""
         port_name = "tls-port" if config.tls_replication else "port"
         own_port = config.replica_announce_port or int(config.show(port_name))
-        found = [each for each in config.raft_nodes if host_and_port(each)[1] == own_port]
+        found = [member for member in config.raft_nodes if host_and_port(member)[1] == own_port]
         if not found:
             raise StartError(
                 f"raft-nodes must list this server too, whose {port_name} is {own_port}."
             )
         if announced := config.replica_announce_ip.lower():
-            own = [each for each in found if host_and_port(each)[0] == announced]
+            own = [member for member in found if host_and_port(member)[0] == announced]
         else:
-            own = [each for each in found if self._is_own_host(host_and_port(each)[0])]
+            own = [member for member in found if self._is_own_host(host_and_port(member)[0])]
         if len(own) != 1:
             raise StartError(
                 f"Cannot tell which of the raft-nodes is this server: {' '.join(own or found)}"

@@ -91,8 +91,10 @@ class KeepaliveThread(threading.Thread):
 
     def _notice_computing(self, now_ms: int) -> None:
         """Report if the process has used CPU time outside these threads."""
-        threads = (each for each in threading.enumerate() if isinstance(each, KeepaliveThread))
-        loop_cpu_s = time.process_time() - sum(each.own_cpu_s for each in threads)
+        threads = (
+            thread for thread in threading.enumerate() if isinstance(thread, KeepaliveThread)
+        )
+        loop_cpu_s = time.process_time() - sum(thread.own_cpu_s for thread in threads)
         if loop_cpu_s - self._loop_cpu_s >= _COMPUTING_MIN_S:
             self._loop_cpu_s = loop_cpu_s
             self._node.long_batches.on_computing(now_ms)

@@ -174,7 +174,7 @@ class Service(StateMachineComponent):
     def deliver(self, event: net.Event) -> None:
         """Handle an event on the connection to a peer."""
         assert not isinstance(event, net.Tick | net.Accepted)
-        link = next((each for each in self.links.values() if each.number == event.link), None)
+        link = next((link for link in self.links.values() if link.number == event.link), None)
         if link is None:
             return
         if isinstance(event, net.Connected):
@@ -419,8 +419,8 @@ class Service(StateMachineComponent):
 
     def _owes_replies(self) -> bool:
         # A monitor is no reason to wait: it gets new lines even while the data is paused.
-        waiting = (each for each in self.engine.sessions.values() if each.held_bytes)
-        return any(each not in self.engine.monitors for each in waiting)
+        waiting = (session for session in self.engine.sessions.values() if session.held_bytes)
+        return any(session not in self.engine.monitors for session in waiting)
 
     def flush(self) -> bool:
         """Log the effects so far, hold their output, and sync. Return False if the disk fails."""

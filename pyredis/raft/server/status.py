@@ -98,7 +98,7 @@ def role(service: Service) -> Reply:
             index,
         ]
     replicas = [(*host_and_port(peer), raft.match_index[peer]) for peer in followers(service)]
-    return [b"master", index, [[str(value).encode() for value in each] for each in replicas]]
+    return [b"master", index, [[str(value).encode() for value in replica] for replica in replicas]]
 
 
 # As a Sentinel

@@ -125,7 +125,7 @@ def read_records(data: bytes) -> tuple[list[Any], int]:
         offset += _FRAME.size + len(payload)
     later = (found.start() for found in re.compile(_MARK).finditer(data, offset + 1))
     # The header and the first record are written together, and replace the file in one step.
-    if len(records) < 2 or any(_payload(data, each) is not None for each in later):
+    if len(records) < 2 or any(_payload(data, offset) is not None for offset in later):
         raise FolderError(f"the log is damaged at byte {offset}")
     return records, len(data) - offset
 
