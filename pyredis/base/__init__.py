@@ -6,7 +6,6 @@ timers.py      deadlines and backoff, for Sentinel and the cluster
 quorum.py      vote counting, for Sentinel and the cluster
 defects.py     logs the server's own bugs
 starting.py    keeps the garbage collector out of large imports
-records.py     dataclasses that are cheap to define
 copying.py     copies of large strings that let other threads run
 printing.py    prints untrusted text without its control characters
 sizes.py       the sizes of objects, real or the same on every machine

@@ -12,9 +12,8 @@ import re
 import sys
 import traceback
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final, NamedTuple
-
-from pyredis.base.records import holder
 
 BUG_REPORT: Final = "=== BUG REPORT:"
 """The marker of an unexpected exception in the log, by which other processes find it."""
@@ -31,7 +30,7 @@ class Defect(NamedTuple):
     error: BaseException | None  # None for an inconsistency, and for a count of repeats
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Repeats:
     """When a failure was last logged, and how often it has occurred since."""
 

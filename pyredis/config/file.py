@@ -34,10 +34,9 @@ import os
 import re
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import NamedTuple, Protocol
 
-from pyredis.base.records import holder
 from pyredis.base.system.files import join, with_slashes
 from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.base.system.text import files_matching, read_utf8
@@ -159,7 +158,7 @@ def _lines(content: str) -> list[str]:
     return [decode(line) for line in split_lines(encode(content) + b" ")] if content else []
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Included:
     """A summary of the directives found in included files, for CONFIG REWRITE."""
 

@@ -1,9 +1,9 @@
 """Switches that the DEBUG command sets, for testing the server and its clients."""
 
-from pyredis.base.records import holder
+from dataclasses import dataclass
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class DebugSwitches:
     """The DEBUG switches of one server, all off by default."""
 

@@ -6,9 +6,9 @@ reports zeros and refuses operations that need a process. ``server/process/host.
 one.
 """
 
+from dataclasses import dataclass
 from typing import Literal, Protocol
 
-from pyredis.base.records import holder
 from pyredis.protocol.resp import Error
 
 Crash = Literal["segfault", "panic", "assert", "oom"]
@@ -16,7 +16,7 @@ Crash = Literal["segfault", "panic", "assert", "oom"]
 _NO_PROCESS = "ERR this server does not run in its own process"
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class MemoryUse:
     """The resident and the private (not shared) memory of the process, in bytes."""
 
@@ -24,7 +24,7 @@ class MemoryUse:
     private_bytes: int = 0
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class CpuUse:
     """CPU time in seconds: of the process, of its terminated children, and of its main thread."""
 

@@ -6,11 +6,10 @@ and CAPA. ID takes several IDs. A filter on anything but a time can be negated, 
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import filterfalse
 from typing import Final
 
-from pyredis.base.records import holder
 from pyredis.commands.args import INT64_MAX, canonical_integer, integer, integer_in, syntax_error
 from pyredis.config.kinds import decode
 from pyredis.engine.sessions.description import flags
@@ -48,7 +47,7 @@ _INVALID_ID: Final = "ERR client-id should be greater than 0"
 _FLAGS: Final = frozenset("OSMPxbtRBdcuAUreTIiEN")
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Filters:
     """The filters of one request."""
 

@@ -22,12 +22,12 @@ another position.
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial, reduce
 from itertools import compress, repeat
 from operator import and_, or_, xor
 from typing import Final, Literal
 
-from pyredis.base.records import holder
 from pyredis.commands.args import INT64_MAX, integer, syntax_error
 from pyredis.commands.data.strings import editable, extended
 from pyredis.commands.numerics import load_numpy
@@ -454,7 +454,7 @@ def _combine(name: bytes, values: list[Bytes], size: int) -> bytearray:
 # Bit fields
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Step:
     """One operation of BITFIELD (GET, SET or INCRBY) on an integer inside a string."""
 

@@ -17,11 +17,10 @@ across so many members that it would hold up the server (see ``Polygon.select``)
 """
 
 from collections.abc import Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from operator import itemgetter
 from typing import Final, NamedTuple
 
-from pyredis.base.records import holder
 from pyredis.commands.args import double, integer, syntax_error
 from pyredis.commands.data.zsets import zadd, zset_of
 from pyredis.data.structures import geohash
@@ -206,7 +205,7 @@ _AREA_OPTIONS: Final = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BY
 _NO_STORE: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD"))
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Query:
     """The parameters of a geospatial search, filled in as the arguments are parsed.
 

@@ -12,9 +12,9 @@ Differs from Redis: each MIGRATE opens its own connection, and ends it with a re
 for ten seconds.
 """
 
+from dataclasses import dataclass
 from typing import Final
 
-from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.engine.context import Context
 from pyredis.persistence.rdb import payload as payloads
@@ -100,7 +100,7 @@ def migrate(
     return OK
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Options:
     """The parsed options of MIGRATE."""
 

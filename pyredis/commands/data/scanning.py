@@ -8,9 +8,9 @@ Cursors are parsed as by C's strtoull (see `parse_unsigned`), which stops at a N
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
-from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.integers import parse_unsigned
@@ -19,7 +19,7 @@ from pyredis.protocol.resp import Error, Reply
 COUNT_DEFAULT: Final = 10
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class ScanOptions:
     """The parsed options of a scan. ``match`` and ``type`` are None if they filter nothing."""
 

@@ -16,10 +16,9 @@ The cost is O(n log n), regardless of LIMIT.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.data.keyspace.database import WRONGTYPE, Value
 from pyredis.data.keyspace.field_expiry import living, purged, visible
@@ -62,7 +61,7 @@ _STORE_KEY = (
 _NO_DOUBLE: Final = "ERR One or more scores can't be converted into double"
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Options:
     """The parsed options of SORT."""
 

@@ -24,10 +24,10 @@ propagated too, because it raises the delivery counts, with which programs limit
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final
 
-from pyredis.base.records import holder
 from pyredis.commands.args import integer, syntax_error
 from pyredis.commands.data.stream_args import (
     block_deadline_ms,
@@ -158,7 +158,7 @@ def xreadgroup(ctx: Context, *args: bytes) -> Reply | Block:
     return request.wait((), again_ms)
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Reading:
     """The part of an XREADGROUP call that reads one stream."""
 

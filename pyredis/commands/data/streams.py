@@ -12,11 +12,10 @@ combine LIMIT with an exact threshold, because Redis leaves the LIMIT in when it
 """
 
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 from typing import Final
 
-from pyredis.base.records import holder
 from pyredis.commands.args import NO_SUCH_KEY, integer, syntax_error
 from pyredis.commands.data.stream_args import (
     ACKNOWLEDGED,
@@ -168,7 +167,7 @@ def _add(
     return reply
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _GivenId:
     """An ID argument of XADD other than ``*``. Only ``ms-*`` lacks a sequence number."""
 

@@ -19,13 +19,13 @@ of its weights, so that a short request cannot block the server. Sums may then r
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from functools import reduce
 from itertools import islice
 from math import isfinite, isnan
 from operator import add as plus
 from typing import Final, NamedTuple, cast
 
-from pyredis.base.records import holder
 from pyredis.commands.args import INT64_MAX, double, integer, integer_in, syntax_error
 from pyredis.commands.data.zsets import store
 from pyredis.data.keyspace.database import WRONGTYPE
@@ -66,7 +66,7 @@ _DIFF_COST: Final = (
 # Algebra
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Source:
     """An input set with its weight."""
 

@@ -38,9 +38,9 @@ Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n
 """
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.records import holder
 from pyredis.data.keyspace import field_expiry
 from pyredis.data.keyspace.indexes import expiring_keys
 from pyredis.data.keyspace.keyspace import NO_LIMIT
@@ -67,7 +67,7 @@ _STALE_WEIGHT: Final = 0.05
 _TTL_WEIGHT: Final = 0.02
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class _Cycle:
     """The limits of one cycle, and its counts so far."""
 

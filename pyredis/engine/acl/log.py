@@ -8,10 +8,9 @@ Source: redis.io, "ACL LOG". Adding an entry is O(1).
 """
 
 from collections import deque
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final, Literal
-
-from pyredis.base.records import holder
 
 DenialReason = Literal["command", "key", "channel", "database", "auth", "tls-cert"]
 DenialContext = Literal["toplevel", "multi", "lua"]
@@ -20,7 +19,7 @@ _GROUPING_WINDOW: Final = 10
 _GROUPED_MS: Final = 60_000
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class AclLogEntry:
     """One entry of ACL LOG: a denied command or a failed authentication."""
 

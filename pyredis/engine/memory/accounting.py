@@ -33,10 +33,9 @@ value it saves 0, because ``measure_changed`` adds the whole size when it first 
 """
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
-from pyredis.base.records import holder
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.keyspace import NO_LIMIT
@@ -68,7 +67,7 @@ def entry_bytes(db: Database, key: bytes) -> int:
     return key_bytes(db, key) + type_of(value).memory_bytes(value)
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Totals:
     """The sums over the accounts of all databases. A full cache needs them after every write."""
 

@@ -8,10 +8,10 @@ none.
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Protocol
 
 from pyredis.base.interfaces.machine import Address, ShellConnection
-from pyredis.base.records import holder
 from pyredis.base.sizes import instance_size
 from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
 from pyredis.protocol.requests import RequestReader
@@ -27,7 +27,7 @@ _QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wai
 _REPLY_BUFFER_BYTES: Final = 16 * 1024  # the buffer that Redis reserves for a client's replies
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Block:
     """The value that a command handler returns to block its client.
 
@@ -62,7 +62,7 @@ class Block:
         return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Blocked:
     """The state of a blocked session: its command, what it waits for, and since when."""
 

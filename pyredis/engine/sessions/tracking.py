@@ -39,10 +39,9 @@ log k) to broadcast k keys, encoded once per protocol version.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
-from pyredis.base.records import holder
 from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.prefixes import Prefixes
 from pyredis.data.structures.weight import weight
@@ -66,7 +65,7 @@ Mode = Literal["all", "optin", "optout", "bcast"]
 """The tracking mode, which determines the keys that a client is notified about."""
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Tracker:
     """One client's tracking options. ``redirect`` is the ID of the client to notify, or 0."""
 
@@ -87,7 +86,7 @@ class Tracker:
         return self.mode == "all"
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Prefix:
     """The clients registered for a BCAST prefix, and the keys modified since the last broadcast.
 

@@ -5,8 +5,8 @@ import errno
 import os
 import socket
 from collections.abc import Callable
+from dataclasses import dataclass
 
-from pyredis.base.records import holder
 from pyredis.base.system import sockets
 
 _NO_PROTOCOL = (
@@ -29,7 +29,7 @@ class ListenError(Exception):
         self.port = port
 
 
-@holder
+@dataclass(slots=True, eq=False)
 class Listener:
     """A socket that clients connect to."""
 
