@@ -125,9 +125,9 @@ class ClientMemory:
             # The first test only saves computing ``kind`` for an ordinary client.
             return sum(
                 [
-                    each.memory_bytes()
-                    for each in sessions
-                    if (each.replica is None and not each.trusted) or each.kind in _COUNTED
+                    session.memory_bytes()
+                    for session in sessions
+                    if (session.replica is None and not session.trusted) or session.kind in _COUNTED
                 ]
             )
         for session in sessions:

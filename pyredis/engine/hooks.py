@@ -76,8 +76,8 @@ class OrderedHook[T]:
             self._entries.sort(key=_position)
         else:
             self._entries.remove(entry)
-        self.callbacks = tuple([each for _, each in self._entries])
-        self.positions = tuple([each for each, _ in self._entries])
+        self.callbacks = tuple([hook for _, hook in self._entries])
+        self.positions = tuple([order for order, _ in self._entries])
         return True
 
     def __contains__(self, position: int) -> bool:

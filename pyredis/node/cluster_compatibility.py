@@ -55,7 +55,7 @@ class CompatibilitySampler:
 
     def _crosses_slots(self, session: Session, entry: Entry, argv: list[bytes]) -> bool:
         requests = requests_of(session, entry, argv)
-        keys = [key for each, words in requests for key in each.keys(words)]
+        keys = [key for command, words in requests for key in command.keys(words)]
         run = self._scripting.run if session.in_script else None
         if run is not None and run.one_slot and keys:
             if run.first_key is None:

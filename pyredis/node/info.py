@@ -132,22 +132,22 @@ def _clients(node: Node) -> Text:
     input_max = output_max = active = 0
     running = engine.running
     recent_ms = engine.monotonic_ms - _ACTIVE_MS
-    for each in engine.sessions.values():
-        if each.last_ms > recent_ms and each.inputs:
+    for session in engine.sessions.values():
+        if session.last_ms > recent_ms and session.inputs:
             active += 1
-        if each.names_bytes or each.replica is not None:
-            kinds.append(each.kind)
-        if each.has_input or each is running:
-            input_max = max(input_max, each.reader.held_bytes)
-        if each.out or each.unsent_bytes:
-            output = each.output_bytes() + each.unsent_bytes
+        if session.names_bytes or session.replica is not None:
+            kinds.append(session.kind)
+        if session.has_input or session is running:
+            input_max = max(input_max, session.reader.held_bytes)
+        if session.out or session.unsent_bytes:
+            output = session.output_bytes() + session.unsent_bytes
             if output > output_max:
                 output_max = output
     waiters = engine.waiters
     with_timeout = 0
     on_removal: set[tuple[int, bytes]] = set()
-    for each in waiters.blocked:
-        if (state := each.blocked) is not None:
+    for session in waiters.blocked:
+        if (state := session.blocked) is not None:
             if state.block.deadline_ms:
                 with_timeout += 1
             if state.block.on_removal:
@@ -604,8 +604,8 @@ def _latencystats(node: Node) -> Text:
     for entry in engine.table.created():
         if any(entry.latency):
             values = ",".join(
-                f"p{_plain(each)}={percentile_us(entry, each):.3f}"
-                for each in config.latency_tracking_info_percentiles
+                f"p{_plain(percentile)}={percentile_us(entry, percentile):.3f}"
+                for percentile in config.latency_tracking_info_percentiles
             )
             yield f"latency_percentiles_usec_{entry.name}:{values}\r\n"
 

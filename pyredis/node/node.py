@@ -242,8 +242,8 @@ class DataNode(Node):
         """Return whether a replica is lagging."""
         offset = self.replication.history.offset
         return any(
-            not each.rdb_only and each.acked_offset != offset
-            for each in self.replication.primary.replicas.values()
+            not replica.rdb_only and replica.acked_offset != offset
+            for replica in self.replication.primary.replicas.values()
         )
 
     def begin_shutdown(self) -> None:

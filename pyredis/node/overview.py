@@ -31,7 +31,7 @@ class Overview:
             self.clients += replication.stream.session.memory_bytes()
         # The writes that wait during a full sync are stored once, in the backlog. As in Redis, the
         # part that exceeds the backlog's size counts as memory of the replicas.
-        is_syncing = any(each.is_buffering for each in replication.primary.replicas.values())
+        is_syncing = any(replica.is_buffering for replica in replication.primary.replicas.values())
         excess = excess_bytes(replication.primary) if is_syncing else 0
         self.backlog = backlog_bytes(replication.primary) - excess
         self.replicas = excess

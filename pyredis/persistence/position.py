@@ -64,5 +64,5 @@ def parse(text: str) -> Position | None:
     """Return the position that ``str`` has turned into this text; None for any other text."""
     if (found := _TEXT.fullmatch(text)) is None:
         return None
-    forks = (each.partition("@") for each in found[3].split(":")[1:])
+    forks = (part.partition("@") for part in found[3].split(":")[1:])
     return Position(found[2], int(found[1]), tuple((name, int(end)) for name, _, end in forks))

@@ -40,8 +40,8 @@ class DiskSpace:
     def _free_and_write(
         self, file: Output, start: int, data: bytes, later: Iterable[bytes]
     ) -> bool:
-        groups = [each for source in self.sources for each in source() if _size(*each)]
-        size_max = file.size - start + sum(_size(*each) for each in groups)
+        groups = [files for source in self.sources for files in source() if _size(*files)]
+        size_max = file.size - start + sum(_size(*files) for files in groups)
         wanted, chunks = bytearray(data), iter(later)
         while len(wanted) <= size_max and (chunk := next(chunks, None)) is not None:
             wanted += chunk

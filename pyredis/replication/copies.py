@@ -68,7 +68,7 @@ def rank(copies: Iterable[Copy]) -> list[Copy]:
     not favor one that had stopped earlier, for any cause, while another has more of the stream.
     """
     copies = list(copies)
-    most = max((each.offset for each in copies if each.holding is Holding.HISTORY), default=0)
+    most = max((copy.offset for copy in copies if copy.holding is Holding.HISTORY), default=0)
 
     def key(copy: Copy) -> tuple[Holding, int]:
         has_stopped = copy.holding is Holding.HISTORY and not copy.was_in_sync

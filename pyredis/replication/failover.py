@@ -138,13 +138,13 @@ class Failover:
         A Sentinel that dies during the hand-over leaves such a pause behind.
         """
         pauses = self._replication.engine.pause.reasons
-        return any(each is not self._inherited.get(reason) for reason, each in pauses.items())
+        return any(pause is not self._inherited.get(reason) for reason, pause in pauses.items())
 
     def _find_replica(self, target: tuple[str, int]) -> AttachedReplica | None:
         host, port = target
-        for each in self._replication.primary.replicas.values():
-            if each.port == port and host in (each.host, each.announced_host):
-                return each
+        for replica in self._replication.primary.replicas.values():
+            if replica.port == port and host in (replica.host, replica.announced_host):
+                return replica
         return None
 
     def _synced_replica(self) -> AttachedReplica | None:
@@ -155,9 +155,9 @@ class Failover:
             chosen = [found] if found is not None else []
         else:
             chosen = list(replication.primary.replicas.values())
-        for each in chosen:
-            if each.phase is Phase.ONLINE and each.acked_offset >= replication.history.offset:
-                return each
+        for replica in chosen:
+            if replica.phase is Phase.ONLINE and replica.acked_offset >= replication.history.offset:
+                return replica
         return None
 
     def _hand_over(self, target: tuple[str, int]) -> None:

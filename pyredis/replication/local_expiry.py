@@ -76,5 +76,5 @@ class LocalExpiry:
         queue.set(key, when_ms)
         if len(queue) > 2 * len(db.expires):
             # Most of the tracked keys have been deleted or evicted, or have lost their TTL.
-            for gone in [each for each in queue.when if each not in db.expires]:
+            for gone in [key for key in queue.when if key not in db.expires]:
                 queue.discard(gone)

@@ -234,13 +234,15 @@ class Primary:
         """Change a replica's phase, and update the two lists that ``append_to_stream`` uses."""
         replica.phase = phase
         replicas = self.replicas.values()
-        self._buffering = [each for each in replicas if each.is_buffering]
-        self._online = [each.session for each in replicas if each.online and not each.is_buffering]
+        self._buffering = [replica for replica in replicas if replica.is_buffering]
+        self._online = [
+            replica.session for replica in replicas if replica.online and not replica.is_buffering
+        ]
         self._pin_buffered_bytes()
 
     def in_phase(self, *phases: Phase) -> list[AttachedReplica]:
         """Return the replicas that are in one of ``phases``, in the order of their arrival."""
-        return [each for each in self.replicas.values() if each.phase in phases]
+        return [replica for replica in self.replicas.values() if replica.phase in phases]
 
     def remove_replica(self, session: Session) -> None:
         """Remove a disconnected replica, and stop a snapshot that is no longer needed."""
@@ -290,5 +292,7 @@ class Primary:
         They are in memory anyway, and in the backlog they can also serve partial resyncs.
         """
         if self.backlog is not None:
-            starts = [self.history.offset + 1 - each.buffered_bytes for each in self._buffering]
+            starts = [
+                self.history.offset + 1 - replica.buffered_bytes for replica in self._buffering
+            ]
             self.backlog.pin(min(starts, default=None))

@@ -570,7 +570,9 @@ class Replica:
         self._announced_ip = encode(context.replica_announce_ip)
         if self._announced_ip:
             self._send(b"REPLCONF", b"ip-address", self._announced_ip)
-        words = (word for each in context.capabilities() for word in (b"capa", each.encode()))
+        words = (
+            word for capability in context.capabilities() for word in (b"capa", capability.encode())
+        )
         self._send(b"REPLCONF", *words)
         self._send(b"REPLCONF", b"version", VALKEY_REPLICA_VERSION.encode())
         self._set_state(State.RECEIVE_AUTH_REPLY if password else State.RECEIVE_PORT_REPLY)

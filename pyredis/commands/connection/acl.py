@@ -181,7 +181,7 @@ def acl_cat(ctx: NodeContext, *category: bytes) -> Reply:
 
 
 def _categories(ctx: Context) -> list[bytes]:
-    hidden = () if ctx.engine.release.has_modules else [each.name for each in FAMILIES]
+    hidden = () if ctx.engine.release.has_modules else [family.name for family in FAMILIES]
     return [name.encode() for name in CATEGORIES if name not in hidden]
 
 

@@ -265,7 +265,9 @@ def client_kill(ctx: NodeContext, *filters: bytes) -> Reply:
     """Closes the connections that match all filters."""
     if len(filters) == 1:
         address = _text(filters[0])
-        found = [each for each in ctx.engine.sessions.values() if each.address.peer == address]
+        found = [
+            session for session in ctx.engine.sessions.values() if session.address.peer == address
+        ]
         if not found:
             raise Error("ERR No such client")
     else:

@@ -114,7 +114,7 @@ def _check_prefixes(prefixes: list[bytes], existing: Prefixes) -> None:
         other = b"" if has_empty else existing.overlap(prefix)
         if other is None and prefix in overlapping:
             kind = b"another provided"
-            later = (each for each in prefixes[at + 1 :] if _overlap(prefix, each))
+            later = (other for other in prefixes[at + 1 :] if _overlap(prefix, other))
             other = next(later)  # an overlap with an earlier prefix would have raised already
         if other is not None:
             raise Error(

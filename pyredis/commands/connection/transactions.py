@@ -108,7 +108,9 @@ def _is_unallocated_write(entry: Entry, error: Error) -> bool:
 def _require_room_in_indexes(ctx: NodeContext, queue: list[tuple[Entry, list[bytes]]]) -> None:
     """Refuse a transaction as a whole if its documents would overfill the search indexes."""
     try:
-        ctx.engine.require_index_room(argv for each, argv in queue if "denyoom" in each.spec.flags)
+        ctx.engine.require_index_room(
+            argv for queued, argv in queue if "denyoom" in queued.spec.flags
+        )
     except Error as error:
         raise Error(b"EXECABORT Transaction discarded because of: " + error.text) from None
 

@@ -336,7 +336,9 @@ def _inherit_ttls(
         if source.deadlines:
             when = source.deadlines.when
             fewer = when if len(when) < len(result) else result.members
-            for member in [each for each in fewer if each in when and each in result.members]:
+            for member in [
+                member for member in fewer if member in when and member in result.members
+            ]:
                 when_ms = choose(when[member], result.deadline(member) or when[member])
                 set_deadline(ctx, result, member, when_ms)
     return result
@@ -466,13 +468,13 @@ def sunioncard(ctx: Context, numkeys: bytes, *args: bytes) -> Reply:
     keys, limit, estimates = _parse_counting(numkeys, args, may_estimate=True)
     sets = dict.fromkeys(_sets(ctx, keys))
     if estimates:
-        members = chain.from_iterable(each.members for each in sets)
+        members = chain.from_iterable(operand.members for operand in sets)
         return min(limit, hll.count_distinct(members, limit))
     if max(map(len, sets)) >= limit:
         return limit
     found: set[bytes] = set()
-    for each in sets:
-        found.update(each.members)
+    for operand in sets:
+        found.update(operand.members)
         if len(found) >= limit:
             return limit
     return len(found)

@@ -593,7 +593,7 @@ def _protocol(ctx: Context, kind: bytes) -> Reply:
     """
     name = kind.lower()
     if name not in _SAMPLES:
-        names = "|".join(each.decode() for each in _SAMPLES)
+        names = "|".join(sample.decode() for sample in _SAMPLES)
         raise Error(f"ERR Wrong protocol type name. Please use one of the following: {names}")
     if name == b"push" and not ctx.resp3:
         raise Error("ERR RESP2 is not supported by this command")

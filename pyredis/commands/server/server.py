@@ -82,7 +82,7 @@ def lolwut(ctx: Context, *args: bytes) -> Reply:
     if len(args) >= 2 and args[0].upper() == b"VERSION":
         rule = integer(args[1]) & 0xFF
         numbers = list(args[2:])
-    size = [integer_in(each, 1, _ART_SIZE_MAX) for each in numbers if each.isdigit()]
+    size = [integer_in(number, 1, _ART_SIZE_MAX) for number in numbers if number.isdigit()]
     columns = size[0] if size else _ART_COLUMNS
     rows = size[1] if len(size) > 1 else _ART_ROWS
     art = "\n".join(_automaton(rule, columns, rows))

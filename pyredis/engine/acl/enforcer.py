@@ -121,7 +121,7 @@ class AclEnforcer:
 
         If there is none, the session keeps the default user, and the ACL log gets an entry.
         """
-        name = next((each for each in names if self._user(each).enabled), None)
+        name = next((name for name in names if self._user(name).enabled), None)
         if name is not None:
             self._switch_user(session, name)
         elif names:

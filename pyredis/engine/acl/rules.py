@@ -132,7 +132,7 @@ class Vocabulary:
         catalog = self._catalog
         found = {
             spec.wire_name.encode(): tuple(
-                each.name for each in catalog.built_in.get(spec.name, (spec,))
+                command.name for command in catalog.built_in.get(spec.name, (spec,))
             )
             for spec in catalog.specs()
         }
@@ -443,7 +443,11 @@ class Selector:
         found = self._matchers.get(permission)
         if found is None:
             found = self._matchers[permission] = compile_union(
-                [each for each, granted in self.keys.items() if granted & permission == permission]
+                [
+                    pattern
+                    for pattern, granted in self.keys.items()
+                    if granted & permission == permission
+                ]
             )
         return found
 

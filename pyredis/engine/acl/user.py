@@ -216,7 +216,9 @@ class User:
         A request is allowed if one of the tests accepts all its keys. None allows every request.
         """
         found = [selector.sufficient_test(entry.spec) for selector in self.selectors]
-        tests = None if True in found else [each for each in found if not isinstance(each, bool)]
+        tests = (
+            None if True in found else [denial for denial in found if not isinstance(denial, bool)]
+        )
         self._tests[entry.spec.name] = tests
         return tests
 
@@ -249,7 +251,9 @@ class User:
             denial = selector.denies(entry, argv, needs or (), db)
             if denial is None:
                 return None
-            furthest = max(furthest, denial, key=lambda each: (_WEIGHTS[each.reason], each.at))
+            furthest = max(
+                furthest, denial, key=lambda denial: (_WEIGHTS[denial.reason], denial.at)
+            )
         return furthest
 
     def allows_with_all_keys(
@@ -269,17 +273,25 @@ class User:
     ) -> list[bytes]:
         """Return the keys on which a selector that allows this request grants ``permission``."""
         allowing = self._selectors_allowing(entry, argv, db)
-        return [key for key in keys if any(each.allows_key(key, permission) for each in allowing)]
+        return [
+            key
+            for key in keys
+            if any(selector.allows_key(key, permission) for selector in allowing)
+        ]
 
     def may_read_prefixes(
         self, entry: Entry, argv: Sequence[bytes], db: int, prefixes: Sequence[bytes]
     ) -> bool:
         """Return whether the selectors that allow this request grant reading all such keys."""
         allowing = self._selectors_allowing(entry, argv, db)
-        return all(any(each.may_read_prefix(prefix) for each in allowing) for prefix in prefixes)
+        return all(
+            any(selector.may_read_prefix(prefix) for selector in allowing) for prefix in prefixes
+        )
 
     def _selectors_allowing(self, entry: Entry, argv: Sequence[bytes], db: int) -> list[Selector]:
-        return [each for each in self.selectors if each.denies(entry, argv, (), db) is None]
+        return [
+            selector for selector in self.selectors if selector.denies(entry, argv, (), db) is None
+        ]
 
     def may_read(self, key: bytes) -> bool:
         """Return whether any selector grants read access to a key."""

@@ -104,7 +104,7 @@ class Sampler:
 
     def _random_victim(self, dbs: list[Database]) -> tuple[Database, bytes] | None:
         """Return a random key of the database whose turn it is."""
-        db = next((each for each in dbs if each.index > self._last_db_index), dbs[0])
+        db = next((candidate for candidate in dbs if candidate.index > self._last_db_index), dbs[0])
         self._last_db_index = db.index
         keys = self._draw(db, 1)
         return (db, keys[0]) if keys else None

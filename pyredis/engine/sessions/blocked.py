@@ -100,7 +100,10 @@ class Waiters:
 
     def due_for_retry(self, now_ms: int) -> list[Session]:
         """Return the sessions whose retry time has come, in order, and clear those times."""
-        return [self._timed[each] for each in self._retry_times.due(now_ms, len(self._retry_times))]
+        return [
+            self._timed[session_id]
+            for session_id in self._retry_times.due(now_ms, len(self._retry_times))
+        ]
 
     def release(self, session: Session) -> Blocked | None:
         """Remove a session from all queues; return its ``Blocked`` state, if it had one."""
@@ -154,14 +157,17 @@ class Waiters:
     def next_deadline_ms(self) -> int | None:
         """Return the monotonic time of the next timeout or retry, or None."""
         times = (self._deadlines.next_ms(), self._retry_times.next_ms())
-        return min((each for each in times if each is not None), default=None)
+        return min((time_ms for time_ms in times if time_ms is not None), default=None)
 
     def expired(self, now_ms: int) -> list[Session]:
         """Return the sessions that have timed out, in deadline order.
 
         The caller must release them at once.
         """
-        return [self._timed[each] for each in self._deadlines.due(now_ms, len(self._deadlines))]
+        return [
+            self._timed[session_id]
+            for session_id in self._deadlines.due(now_ms, len(self._deadlines))
+        ]
 
     # For INFO
 

@@ -86,7 +86,9 @@ class PubSub:
         if subscribed:
             receivers = self._send(subscribed, [b"message", channel, message])
         if self.patterns:
-            for pattern in [each for each, matches in self._matchers.items() if matches(channel)]:
+            for pattern in [
+                pattern for pattern, matches in self._matchers.items() if matches(channel)
+            ]:
                 parts = [b"pmessage", pattern, channel, message]
                 receivers += self._send(self.patterns[pattern], parts)
         return receivers
@@ -111,7 +113,7 @@ def only_messages(reply: Any) -> Any:
     if type(reply) is PushReply or type(reply) is Pushes:
         return reply
     if type(reply) is Replies:
-        return Replies(each for each in reply if type(each) is PushReply)
+        return Replies(element for element in reply if type(element) is PushReply)
     return NO_REPLY
 
 

@@ -51,7 +51,10 @@ class SparseArray:
         clone.payload = self.payload
         clone.cursor = self.cursor
         clone.slices.update(
-            {number: Slice(each.offsets[:], each.values[:]) for number, each in self.slices.items()}
+            {
+                number: Slice(piece.offsets[:], piece.values[:])
+                for number, piece in self.slices.items()
+            }
         )
         return clone
 
@@ -90,12 +93,12 @@ class SparseArray:
     def delete(self, start: int, end: int) -> int:
         """Delete the elements in a range, and return their number."""
         before = self.count
-        for base, each, part in list(self._parts(start, end)):
-            removed = each.values[part]
+        for base, piece, part in list(self._parts(start, end)):
+            removed = piece.values[part]
             self.count -= len(removed)
             self.payload -= weights(removed)
-            del each.offsets[part], each.values[part]
-            if not each.values:
+            del piece.offsets[part], piece.values[part]
+            if not piece.values:
                 del self.slices[base // self.slice_size]
         return before - self.count
 

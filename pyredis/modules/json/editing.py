@@ -99,7 +99,7 @@ class Edit:
         Raises Error if the commands that propagate them would be too large, even without replicas.
         """
         if len(self.targets) > 1:
-            shared = len(self._key) + sum(len(each) + 32 for each in arguments)
+            shared = len(self._key) + sum(len(argument) + 32 for argument in arguments)
             for node in self.targets:
                 self.budget.spend((shared + _path_length(node)) / _PROPAGATED_BYTES_PER_STEP)
         return sorted(self.targets, key=_order, reverse=True)

@@ -82,7 +82,7 @@ def _laid_out(value: Json, layout: Layout, budget: Budget) -> bytes:
 def expanded(value: Json) -> Reply:
     """Return a value in the types of RESP3. Its integers have a sign and 64 bits."""
     if type(value) is dict:
-        return {name.encode(): expanded(each) for name, each in value.items()}
+        return {name.encode(): expanded(child) for name, child in value.items()}
     if type(value) is list:
         return list(map(expanded, value))
     if type(value) is str:
@@ -194,7 +194,7 @@ def json_type(ctx: Context, key: bytes, *rest: bytes) -> Reply:
 
 def _as_resp(value: Json) -> Reply:
     if type(value) is dict:
-        pairs = ((name.encode(), _as_resp(each)) for name, each in value.items())
+        pairs = ((name.encode(), _as_resp(child)) for name, child in value.items())
         return [_OPEN_OBJECT, *(part for pair in pairs for part in pair)]
     if type(value) is list:
         return [_OPEN_ARRAY, *map(_as_resp, value)]

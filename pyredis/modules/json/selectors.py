@@ -57,7 +57,7 @@ def translate(query: JSONPath) -> Selector:
     for segment in query.segments:
         if isinstance(segment, JSONPathRecursiveDescentSegment):
             stages.append(_with_descendants)
-        stages.append(_union([_selector(each) for each in segment.selectors]))
+        stages.append(_union([_selector(selector) for selector in segment.selectors]))
 
     def select(nodes: list[Location], scope: Scope) -> list[Location]:
         for stage in stages:
@@ -96,7 +96,7 @@ def _descend(node: Location, found: list[Location], budget: Budget) -> None:
 def _union(selectors: list[Selector]) -> Selector:
     def select(nodes: list[Location], scope: Scope) -> list[Location]:
         scope.budget.spend(1.5 * len(nodes) * len(selectors))
-        return [new for old in nodes for each in selectors for new in each([old], scope)]
+        return [new for old in nodes for select in selectors for new in select([old], scope)]
 
     return select if len(selectors) > 1 else selectors[0]
 
@@ -222,8 +222,8 @@ def _operand(parsed: syntax.BaseExpression) -> Expression:
 
 def _names(query: JSONPath) -> list[str] | None:
     """Return the names of a query like ``@.a.b``; None if it has any other selector."""
-    selectors = [each for segment in query.segments for each in segment.selectors]
-    names = [each.name for each in selectors if isinstance(each, NameSelector)]
+    selectors = [selector for segment in query.segments for selector in segment.selectors]
+    names = [selector.name for selector in selectors if isinstance(selector, NameSelector)]
     return names if query.singular_query() and len(names) == len(selectors) else None
 
 
@@ -264,7 +264,7 @@ def _comparison(parsed: syntax.InfixExpression) -> Expression:
     relation = _RELATIONS.get(parsed.operator)
     if relation is None:
         raise ValueError(f"unknown operator {parsed.operator}")
-    if not all(isinstance(each, syntax.FilterQuery) for each in parsed.children()):
+    if not all(isinstance(operand, syntax.FilterQuery) for operand in parsed.children()):
         return lambda value, scope: relation(left(value, scope), right(value, scope))
 
     def compare_values(value: Json, scope: Scope) -> bool:

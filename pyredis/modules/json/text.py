@@ -48,14 +48,14 @@ def size_of(value: Json, levels: int = DEPTH_MAX) -> int:
         size = _OBJECT_BYTES + len(value) * _NAME_BYTES
         size += len(names) if names.isascii() else sum(map(_text_size, value))
         value = value.values()
-    for each in value:  # the common cases are inline, because every write comes here
-        kind = type(each)
+    for element in value:  # the common cases are inline, because every write comes here
+        kind = type(element)
         if kind is int or kind is float:
             size += VALUE_BYTES
-        elif kind is str and each.isascii():
-            size += _STRING_BYTES + len(each)
+        elif kind is str and element.isascii():
+            size += _STRING_BYTES + len(element)
         else:
-            size += size_of(each, levels - 1)
+            size += size_of(element, levels - 1)
     return size
 
 
@@ -75,9 +75,9 @@ def _text_size(text: str) -> int:
 def clone(value: Json) -> Json:
     """Return a copy that shares no container with ``value``."""
     if type(value) is list:
-        return [clone(each) for each in value]
+        return [clone(element) for element in value]
     if type(value) is dict:
-        return {name: clone(each) for name, each in value.items()}
+        return {name: clone(child) for name, child in value.items()}
     return value
 
 
@@ -154,12 +154,12 @@ def with_float_arrays(value: Json, kind: str) -> Json:
     Raises OverflowError if a number is too large for the type.
     """
     if type(value) is dict:
-        return {name: with_float_arrays(each, kind) for name, each in value.items()}
+        return {name: with_float_arrays(child, kind) for name, child in value.items()}
     if type(value) is not list:
         return value
-    if all(type(each) in (int, float) for each in value):
-        return [shortest(float(each), kind) for each in value]
-    return [with_float_arrays(each, kind) for each in value]
+    if all(type(element) in (int, float) for element in value):
+        return [shortest(float(element), kind) for element in value]
+    return [with_float_arrays(element, kind) for element in value]
 
 
 def shortest(number: float, kind: str) -> float:
@@ -218,10 +218,10 @@ class Layout(NamedTuple):
             return
         line = self.newline + self.indent * (level + 1)
         separator = b"{" if is_object else b"["
-        for each in value:
+        for element in value:
             output(separator + line)
             if is_object:
-                output(serialize(each) + b":" + self.space)
-            self.write(value[each] if is_object else each, output, level + 1)
+                output(serialize(element) + b":" + self.space)
+            self.write(value[element] if is_object else element, output, level + 1)
             separator = b","
         output(self.newline + self.indent * level + (b"}" if is_object else b"]"))

@@ -223,7 +223,7 @@ class LiveIndex:
         if times_ms and min(times_ms) < db.ks.now_ms and _hides_expired(db):
             self._hidden[key] = None
             self._hidden_at_ms = max(self._hidden_at_ms, db.ks.now_ms)
-            times_ms = [each for each in times_ms if each >= db.ks.now_ms]
+            times_ms = [time_ms for time_ms in times_ms if time_ms >= db.ks.now_ms]
         self._set_deadline(key, times_ms)
 
     def _expiry_times_ms(self, key: bytes) -> list[int]:

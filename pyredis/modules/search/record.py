@@ -221,7 +221,7 @@ def _may_select_many(path: bytes) -> bool:
 
 
 def _write_strings(strings: Sequence[bytes]) -> list[Field]:
-    return [len(strings), *(each + b"\0" for each in strings)]
+    return [len(strings), *(string + b"\0" for string in strings)]
 
 
 def _bits_of(keywords: Iterable[bytes], bits: Mapping[bytes, int]) -> int:

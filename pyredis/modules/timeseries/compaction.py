@@ -87,7 +87,7 @@ def update(source: Series, rule: Rule, destination: Series | None, changes: Chan
         return False
     if destination is None:
         starts = [rule.missed_ms, rule.start_ms, *(write.start_ms for write in writes)]
-        rule.missed_ms = rule.buckets.start(min(each for each in starts if each is not None))
+        rule.missed_ms = rule.buckets.start(min(start for start in starts if start is not None))
         return False
     is_changed = False
     for start_ms, end_ms, results in writes:

@@ -66,7 +66,9 @@ def number_reply(value: float, resp3: bool) -> Reply:
 
 def _rows(ctx: Context, rows: Sequence[Row]) -> Reply:
     resp3 = ctx.resp3
-    return [[time_ms, *[number_reply(each, resp3) for each in values]] for time_ms, values in rows]
+    return [
+        [time_ms, *[number_reply(value, resp3) for value in values]] for time_ms, values in rows
+    ]
 
 
 def _pairs(ctx: Context, labels: Iterable[tuple[bytes, bytes | None]]) -> Reply:

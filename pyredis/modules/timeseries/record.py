@@ -246,7 +246,9 @@ class SeriesType(OpaqueType[Series]):
         return [*destinations, value.source]
 
     def arrived(self, value: Series, key: bytes, lookup: Lookup) -> list[bytes]:
-        links = [(key, value, *each) for each in value.destinations(key, lookup).items()]
+        links = [
+            (key, value, *destination) for destination in value.destinations(key, lookup).items()
+        ]
         if value.source is not None and (source := value.active_source(key, lookup)):
             links.append((value.source, source, key, value))
         changed: list[bytes] = []

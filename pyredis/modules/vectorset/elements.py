@@ -160,7 +160,7 @@ class VectorSetType(OpaqueType[VectorSet]):
         graph.entry = old.entry
         graph.last_uid = old.last_uid
         for uid, node in old.nodes.items():
-            links = [each[:] for each in node.links]
+            links = [neighbors[:] for neighbors in node.links]
             graph.nodes[uid] = GraphNode(uid, node.name, node.attributes, links)
             graph.vectors.add(uid, old.vectors[uid])
             graph.nodes[uid].sketch = node.sketch
@@ -242,7 +242,10 @@ class VectorSetType(OpaqueType[VectorSet]):
         for node in map(graph.nodes.__getitem__, value.uids.values()):
             values = graph.quantization.decode(graph.vectors[node.uid], graph.dimensions)
             content[text(node.name)] = {
-                "vector": [each if math.isfinite(each) else str(each) for each in values],
+                "vector": [
+                    component if math.isfinite(component) else str(component)
+                    for component in values
+                ],
                 "attributes": text(node.attributes) or None,
             }
         return content

@@ -114,7 +114,7 @@ def scan(disk: Disk, name: str) -> tuple[Position | None, bool]:
         while chunk := file.read(CHUNK_BYTES):
             data = data[-_LINE_MAX_BYTES:] + chunk
             end = len(data) - len(chunk) - 1
-            for start in sorted(_last_line(data, each) for each in (_WHOLE, _OFFSET)):
+            for start in sorted(_last_line(data, prefix) for prefix in (_WHOLE, _OFFSET)):
                 if start and (found := noted(position, data, start)):
                     position, end = found, start
                     has_more = False

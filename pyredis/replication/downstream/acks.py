@@ -55,18 +55,20 @@ class Acks:
         0, because it may still be loading its snapshot.
         """
         online = self._primary.in_phase(Phase.ONLINE)
-        acked_offsets = [each.acked_offset for each in online if each.has_acked]
+        acked_offsets = [replica.acked_offset for replica in online if replica.has_acked]
         return sum(acked >= offset for acked in acked_offsets)
 
     def count_fsynced(self, offset: int) -> int:
         """Return the number of online replicas that have fsynced ``offset`` to their AOF."""
-        return sum(each.fsynced_offset >= offset for each in self._primary.in_phase(Phase.ONLINE))
+        return sum(
+            replica.fsynced_offset >= offset for replica in self._primary.in_phase(Phase.ONLINE)
+        )
 
     @property
     def good_replicas(self) -> int:
         """The number of online replicas that have sent an ACK within ``min-replicas-max-lag``."""
         online = self._primary.in_phase(Phase.ONLINE)
-        lags_s = [each.lag_s(self._engine.monotonic_ms) for each in online]
+        lags_s = [replica.lag_s(self._engine.monotonic_ms) for replica in online]
         return sum(lag_s <= self._engine.config.min_replicas_max_lag for lag_s in lags_s)
 
     def check_min_replicas(self) -> None:
@@ -82,15 +84,15 @@ class Acks:
         log, offset = self._engine.log, self._primary.history.offset
         replicas = self._primary.replicas.values()
         in_sync = 0
-        for each in replicas:
-            if each.acked_offset == offset:
+        for replica in replicas:
+            if replica.acked_offset == offset:
                 in_sync += 1
                 continue
             log(
                 "notice",
-                f"Lagging replica {each.name} reported offset {offset - each.acked_offset} behind "
-                f"master, lag={each.lag_s(self._engine.monotonic_ms)}, "
-                f"state={each.phase.info_name}.",
+                f"Lagging replica {replica.name} reported offset {offset - replica.acked_offset} behind "
+                f"master, lag={replica.lag_s(self._engine.monotonic_ms)}, "
+                f"state={replica.phase.info_name}.",
             )
         if replicas:
             log(

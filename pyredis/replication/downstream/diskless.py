@@ -69,7 +69,9 @@ class Diskless:
         return True
 
     def _recipients(self) -> list[AttachedReplica]:
-        return [each for each in self._primary.replicas.values() if each.is_receiving_diskless]
+        return [
+            replica for replica in self._primary.replicas.values() if replica.is_receiving_diskless
+        ]
 
     def pump(self) -> None:
         """Forward data from the pipe to the replicas while all their output buffers are empty."""
@@ -78,7 +80,7 @@ class Diskless:
             recipients = self._recipients()
             if not recipients:
                 return
-            if any(each.session.out or each.session.unsent_bytes for each in recipients):
+            if any(replica.session.out or replica.session.unsent_bytes for replica in recipients):
                 child.watch_stream(None)  # each session calls pump once it is drained
                 return
             data = child.read_stream(CHUNK_BYTES)
@@ -95,10 +97,10 @@ class Diskless:
                 )
                 break
             self._primary.sent_bytes += len(data) * len(recipients)
-            for each in recipients:
-                each.acked_ms = self._engine.monotonic_ms  # progress restarts its timeout
-                each.session.out.append(data)
-                self._engine.queue_output(each.session)
+            for recipient in recipients:
+                recipient.acked_ms = self._engine.monotonic_ms  # progress restarts its timeout
+                recipient.session.out.append(data)
+                self._engine.queue_output(recipient.session)
         self._finish()
 
     def _child_ended(self, end: ChildEnd) -> None:
@@ -122,20 +124,20 @@ class Diskless:
         if not self._pipe_ended and self._recipients():
             return
         self.running = False
-        for each in self._recipients():
-            each.session.refill = None
+        for recipient in self._recipients():
+            recipient.session.refill = None
             if not self._succeeded:
                 self._engine.log(
-                    "warning", f"Closing replica {each.name}: its diskless transfer failed"
+                    "warning", f"Closing replica {recipient.name}: its diskless transfer failed"
                 )
-                self._engine.kill(each.session)
+                self._engine.kill(recipient.session)
                 continue
             self._engine.log(
                 "notice",
-                f"Streamed RDB transfer with replica {each.name} succeeded. The command stream "
+                f"Streamed RDB transfer with replica {recipient.name} succeeded. The command stream "
                 "begins after its first acknowledgement.",
             )
-            self._primary.snapshots.await_ack(each)
+            self._primary.snapshots.await_ack(recipient)
         self._child.close_stream()
         self._primary.snapshots.start_if_due()
 

@@ -91,7 +91,9 @@ class OutgoingSnapshots:
         if not waiting or self._child.purpose or self._child.has_stream:
             return
         # One snapshot serves all replicas that want the same parts of the data as the first.
-        waiting = [each for each in waiting if each.snapshot_parts == waiting[0].snapshot_parts]
+        waiting = [
+            replica for replica in waiting if replica.snapshot_parts == waiting[0].snapshot_parts
+        ]
         if not (self._is_diskless(waiting) and self._waits_for_more_replicas(waiting)):
             self._start_snapshot(waiting)
 
@@ -100,7 +102,7 @@ class OutgoingSnapshots:
         config = self._engine.config
         max_replicas = config.repl_diskless_sync_max_replicas  # 0 means no limit
         has_enough = max_replicas > 0 and len(waiting) >= max_replicas
-        waited_ms = self._engine.monotonic_ms - min(each.since_ms for each in waiting)
+        waited_ms = self._engine.monotonic_ms - min(replica.since_ms for replica in waiting)
         is_delay_over = waited_ms >= config.repl_diskless_sync_delay * 1000
         return self._diskless.started_recently() or not (has_enough or is_delay_over)
 
@@ -114,20 +116,20 @@ class OutgoingSnapshots:
         has_started = self._diskless.start(waiting) if is_diskless else self._saver.start()
         if not has_started:
             log("warning", "BGSAVE for replication failed")
-            for each in waiting:
-                each.session.out.append(b"-ERR BGSAVE failed, replication can't continue\r\n")
-                engine.queue_output(each.session)
-                engine.close(each.session)
-                self._primary.remove_replica(each.session)
+            for replica in waiting:
+                replica.session.out.append(b"-ERR BGSAVE failed, replication can't continue\r\n")
+                engine.queue_output(replica.session)
+                engine.close(replica.session)
+                self._primary.remove_replica(replica.session)
             return
         self._bgsave_is_for_replicas = not is_diskless
         if self._saver.running is not None:
             self._sync_file = self._saver.running.file
-        for each in waiting:
-            each.is_diskless = is_diskless
-            self._send_fullresync(each, self._primary.history.offset)
+        for replica in waiting:
+            replica.is_diskless = is_diskless
+            self._send_fullresync(replica, self._primary.history.offset)
             if is_diskless:  # ``refill`` is called whenever the session has sent all its output.
-                each.session.refill = self._diskless.pump
+                replica.session.refill = self._diskless.pump
         if is_diskless:
             self._diskless.pump()
 
@@ -137,7 +139,7 @@ class OutgoingSnapshots:
         A snapshot of only a part of the data is always diskless: it must not replace the RDB file.
         """
         wanted = self._engine.config.repl_diskless_sync or waiting[0].snapshot_parts != ALL
-        return wanted and all(each.supports_diskless for each in waiting)
+        return wanted and all(replica.supports_diskless for replica in waiting)
 
     # Sending the RDB file
 
@@ -145,22 +147,22 @@ class OutgoingSnapshots:
         """Send the finished RDB file to the waiting replicas. ``rdb`` is None on failure."""
         engine = self._engine
         self._bgsave_is_for_replicas = False
-        for each in self._primary.in_phase(Phase.WAIT_END):
-            if each.is_diskless:
+        for replica in self._primary.in_phase(Phase.WAIT_END):
+            if replica.is_diskless:
                 continue
             if rdb is None:
                 engine.log("warning", "SYNC failed. BGSAVE child returned an error")
-                engine.kill(each.session)
+                engine.kill(replica.session)
                 continue
             try:
                 file = rdb.open()
             except OSError as error:
                 text = f"SYNC failed. Can't open/stat DB after BGSAVE: {error.strerror}"
                 engine.log("warning", text)
-                engine.kill(each.session)
+                engine.kill(replica.session)
                 continue
-            self._primary.set_phase(each, Phase.SEND)
-            self._send_file(each, file)
+            self._primary.set_phase(replica, Phase.SEND)
+            self._send_file(replica, file)
         self.start_if_due()
 
     def _send_file(self, replica: AttachedReplica, file: Input) -> None:

@@ -64,33 +64,38 @@ class Timers:
         if engine.role == "master" and now_ms - self._pinged_ms >= period_ms:
             self._pinged_ms = now_ms  # As in Redis, this timer also runs without replicas.
             # In these pauses the offset must stand still, so that the replicas can reach it.
-            is_awaiting = any(each in engine.pause.reasons for each in _AWAITING_PAUSES)
+            is_awaiting = any(reason in engine.pause.reasons for reason in _AWAITING_PAUSES)
             if self._primary.replicas and not is_awaiting:
                 self._primary.append_to_stream(PING)
         # A replica that waits for its snapshot gets no stream yet, so it is sent a newline instead.
-        for each in self._primary.in_phase(Phase.WAIT_START, Phase.WAIT_END):
-            if not each.is_receiving_diskless:
-                each.session.out.append(b"\n")
-                engine.queue_output(each.session)
+        for replica in self._primary.in_phase(Phase.WAIT_START, Phase.WAIT_END):
+            if not replica.is_receiving_diskless:
+                replica.session.out.append(b"\n")
+                engine.queue_output(replica.session)
 
     def _disconnect_timed_out(self, now_ms: int) -> None:
         """Disconnect the replicas that have shown no sign of life for ``repl-timeout``."""
         limit_ms = self._engine.config.repl_timeout * 1000
-        for each in list(self._primary.replicas.values()):
-            if each.is_receiving_diskless and each.session.unsent_bytes < each.last_unsent_bytes:
+        for replica in list(self._primary.replicas.values()):
+            if (
+                replica.is_receiving_diskless
+                and replica.session.unsent_bytes < replica.last_unsent_bytes
+            ):
                 # On a slow link, a single chunk can take longer than the timeout.
-                each.acked_ms = now_ms
-            each.last_unsent_bytes = each.session.unsent_bytes
-            if each.uses_sync or now_ms - each.acked_ms <= limit_ms:  # After SYNC, no ACK is due.
+                replica.acked_ms = now_ms
+            replica.last_unsent_bytes = replica.session.unsent_bytes
+            if (
+                replica.uses_sync or now_ms - replica.acked_ms <= limit_ms
+            ):  # After SYNC, no ACK is due.
                 continue
-            if each.phase is Phase.ONLINE:
+            if replica.phase is Phase.ONLINE:
                 kind = "streaming sync"
-            elif each.is_receiving_diskless and each.session.unsent_bytes:
+            elif replica.is_receiving_diskless and replica.session.unsent_bytes:
                 kind = "full sync"  # The replica has stopped reading its snapshot.
             else:
                 continue
-            self._engine.log("warning", f"Disconnecting timedout replica ({kind}): {each.name}")
-            self._engine.kill(each.session)
+            self._engine.log("warning", f"Disconnecting timedout replica ({kind}): {replica.name}")
+            self._engine.kill(replica.session)
 
     def restart_backlog_ttl(self) -> None:
         """Give replicas ``repl-backlog-ttl`` seconds from now to connect and use the backlog."""

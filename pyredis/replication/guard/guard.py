@@ -169,7 +169,7 @@ class StartupGuard:
             if "write" in flags_of(engine, session, entry, argv):
                 self._step(machine.Wrote())
             return None
-        if not any(_needs_data(each) for each, _ in requests_of(session, entry, argv)):
+        if not any(_needs_data(queued) for queued, _ in requests_of(session, entry, argv)):
             return None
         return POSTPONED if self._machine.state is State.WAITING else self._refusal("LOADING")
 
@@ -222,7 +222,7 @@ class StartupGuard:
         self._loader.files.note_position()
         self.recorder.update()
         is_safe = config.startup_guard or config.save or config.appendonly
-        if not is_safe and not self._has_warned and any(each.port for each in replicas):
+        if not is_safe and not self._has_warned and any(replica.port for replica in replicas):
             self._has_warned = True
             self._engine.log(
                 "warning",

@@ -60,7 +60,7 @@ def _parse(text: bytes) -> Record:
         record = _migrated(fields)
     else:
         record = Record(**fields, complete="" if b"\n" in complete else complete.decode())
-    if not all(isinstance(each, str) for each in record):
+    if not all(isinstance(field, str) for field in record):
         raise TypeError("a field has the wrong type")
     return record
 

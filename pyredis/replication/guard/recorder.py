@@ -121,7 +121,9 @@ class Recorder:
         replication, now_ms = self._replication, self._engine.monotonic_ms
         self._source = ""
         attached = {
-            each.name: now_ms for each in replication.primary.replicas.values() if each.port
+            replica.name: now_ms
+            for replica in replication.primary.replicas.values()
+            if replica.port
         }
         lately = {name: ms for name, ms in self._seen_ms.items() if now_ms - ms <= RECENT_MS}
         self._seen_ms = lately | attached

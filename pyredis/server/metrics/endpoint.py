@@ -64,19 +64,19 @@ class MetricsEndpoint:
         config, loop = server.config, server.loop
         hosts = config.metrics_bind or config.bind
         self._sockets = [
-            each.sock for each in listen_tcp(hosts, config.metrics_port, MAX_CONNECTIONS)
+            listener.sock for listener in listen_tcp(hosts, config.metrics_port, MAX_CONNECTIONS)
         ]
         self._is_local = all(ip_address(s.getsockname()[0]).is_loopback for s in self._sockets)
         self._listeners = [
             loop.run_until_complete(
-                loop.create_server(lambda: _Scrape(self), sock=each, backlog=MAX_CONNECTIONS)
+                loop.create_server(lambda: _Scrape(self), sock=sock, backlog=MAX_CONNECTIONS)
             )
-            for each in self._sockets
+            for sock in self._sockets
         ]
 
     def sockets(self) -> list[int]:
         """Return the descriptors of the listeners, for a forked child to close."""
-        return [each.fileno() for each in self._sockets]
+        return [sock.fileno() for sock in self._sockets]
 
     def close(self) -> None:
         """Close the listeners and all connections."""
@@ -105,7 +105,9 @@ class MetricsEndpoint:
             return HTTPStatus.NOT_IMPLEMENTED, b"Only GET is supported.\n"
         bodies: list[bytes] = []
         server.batch(
-            lambda: bodies.append(exposition(each for source in self.sources for each in source()))
+            lambda: bodies.append(
+                exposition(family for source in self.sources for family in source())
+            )
         )
         if not bodies:  # the batch has logged the exception as a bug
             return HTTPStatus.INTERNAL_SERVER_ERROR, b"See the server's log.\n"

@@ -77,7 +77,7 @@ class ClientPorts:
 
     def close(self, keep: Callable[[Listener], bool] = lambda listener: False) -> None:
         """Close all listeners, except those for which ``keep`` returns True."""
-        for listener in [each for each in self.listeners if not keep(each)]:
+        for listener in [listener for listener in self.listeners if not keep(listener)]:
             self.listeners.remove(listener)
             self.loop.remove_reader(listener.sock.fileno())
             listener.sock.close()
@@ -88,7 +88,10 @@ class ClientPorts:
 
     def kinds(self) -> list[str]:
         """Return the kinds of listeners that are open: "tcp", "tls" and "unix"."""
-        kinds = ("unix" if each.path else "tls" if each.tls else "tcp" for each in self.listeners)
+        kinds = (
+            "unix" if listener.path else "tls" if listener.tls else "tcp"
+            for listener in self.listeners
+        )
         return list(dict.fromkeys(kinds))
 
     def _open_tcp(self, port: int, *, tls: bool = False) -> list[Listener]:
@@ -120,12 +123,12 @@ class ClientPorts:
             return  # a failed CONFIG SET was rolled back; the listeners already match
         fresh: list[Listener] = []
         if any(
-            each.sock.getsockname()[1] == config.port
-            for each in self.listeners
-            if not each.path and not each.tls
+            listener.sock.getsockname()[1] == config.port
+            for listener in self.listeners
+            if not listener.path and not listener.tls
         ):
             # An address cannot be bound twice, so the old sockets have to go first.
-            self.close(keep=lambda each: bool(each.path) or each.tls)
+            self.close(keep=lambda listener: bool(listener.path) or listener.tls)
             self._tcp_bound = None
         try:
             if config.port:
@@ -133,7 +136,7 @@ class ClientPorts:
         except ListenError as error:
             self.log("warning", str(error))
             raise ConfigError(problem) from error
-        self.close(keep=lambda each: bool(each.path) or each.tls)
+        self.close(keep=lambda listener: bool(listener.path) or listener.tls)
         self._listen(fresh)
         self._tcp_bound = (config.bind, config.port)
 
@@ -150,15 +153,15 @@ class ClientPorts:
         config = self.config
         self._update_tls(self.tls.apply_port_settings)
         if not config.tls_port:
-            self.close(keep=lambda each: not each.tls)
+            self.close(keep=lambda listener: not listener.tls)
             return
-        ports = {each.sock.getsockname()[1] for each in self.listeners if each.tls}
+        ports = {listener.sock.getsockname()[1] for listener in self.listeners if listener.tls}
         if ports != {config.tls_port}:
             try:
                 fresh = self._open_tcp(config.tls_port, tls=True)
             except ListenError as error:
                 raise ConfigError("Unable to listen on this port. Check server logs.") from error
-            self.close(keep=lambda each: not each.tls)
+            self.close(keep=lambda listener: not listener.tls)
             self._listen(fresh)
 
     def reload_certificates_if_due(self, now_ms: int) -> None:

@@ -189,7 +189,7 @@ class Driver:
 
     def sockets(self) -> list[int]:
         """Return the descriptors of all listeners and links, for a forked child to close."""
-        listeners = [each.sock.fileno() for each in self._listeners]
+        listeners = [listener.sock.fileno() for listener in self._listeners]
         return [*listeners, *(link.fd for link in self._links.values() if link.fd >= 0)]
 
     def unsent_bytes(self, number: int) -> int:

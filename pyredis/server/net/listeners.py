@@ -43,7 +43,7 @@ def _bind(host: str, port: int, backlog: int, mark: int) -> socket.socket:
     host = wildcard.get(host, host)
     found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
     # As in Redis, a name that has both kinds of address, such as localhost, stands for IPv4.
-    family, kind, proto, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
+    family, kind, proto, _, address = min(found, key=lambda address: address[0] != socket.AF_INET)
     sock = socket.socket(family, kind, proto)
     try:
         sockets.allow_rebind(sock)

@@ -48,7 +48,7 @@ class Resolver:
         reason = "the host has no address"
         try:
             found = socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-            addresses = tuple(dict.fromkeys(str(each[4][0]) for each in found))
+            addresses = tuple(dict.fromkeys(str(address[4][0]) for address in found))
         except (OSError, ValueError) as error:  # ValueError: the name cannot be encoded
             reason = getattr(error, "strerror", None) or str(error)
         with contextlib.suppress(RuntimeError):  # the loop is closed

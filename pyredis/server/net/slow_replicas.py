@@ -37,9 +37,9 @@ class SlowReplicas:
         replicas, self.behind = self.behind, []
         end_ns = engine.budget.take_share_ns() + engine.clock_ns()
         while (left_ns := end_ns - engine.clock_ns()) > 0:
-            by_fd = {each.fd: each for each in replicas if each.has_output}
+            by_fd = {connection.fd: connection for connection in replicas if connection.has_output}
             # Only the session of a snapshot has ``refill``, which fetches the next piece.
-            has_stream = any(each.session.refill is None for each in by_fd.values())
+            has_stream = any(connection.session.refill is None for connection in by_fd.values())
             _, writable = select_ready((), by_fd, timeout_s=left_ns / 1e9 if has_stream else 0)
             if not writable:
                 break

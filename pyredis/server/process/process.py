@@ -95,7 +95,7 @@ class Supervisor:
     def __init__(self, wanted: Supervision, log: Log) -> None:
         """Detect the supervisor, and set ``kind`` to "systemd", "upstart" or "no"."""
         if wanted == "auto":
-            found = [each for each, name in _SUPERVISORS.items() if name in os.environ]
+            found = [supervisor for supervisor, name in _SUPERVISORS.items() if name in os.environ]
             wanted = found[0] if found else "no"
         self.kind: Supervision = wanted
         self._log = log

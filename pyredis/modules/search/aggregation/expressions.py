@@ -169,7 +169,9 @@ class Contains(Expression):
     """``contains(text, part)``: the number of occurrences, which may overlap."""
 
     def evaluate(self, scope: Scope) -> Value:
-        text, part = [string_argument(each.evaluate(scope), "contains") for each in self.operands]
+        text, part = [
+            string_argument(operand.evaluate(scope), "contains") for operand in self.operands
+        ]
         scope.admit((text, part))
         can_overlap = len(part) > 1 and part[0] in part[1:]
         if not can_overlap:

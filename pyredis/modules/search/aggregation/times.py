@@ -186,4 +186,4 @@ def _expanded(layout: bytes) -> str | None:
 @lru_cache(maxsize=256)
 def _without_abbreviations(layout: bytes) -> str:
     directives = layout.decode("latin-1")
-    return _DIRECTIVE.sub(lambda each: _ABBREVIATIONS.get(each[1], each[0]), directives)
+    return _DIRECTIVE.sub(lambda match: _ABBREVIATIONS.get(match[1], match[0]), directives)

@@ -193,17 +193,22 @@ def _sizes(index: Index) -> dict[bytes, Reply]:
     """Return counts and memory. Redis calls a posting a record, and a position an offset."""
     inverted = [*index.text.by_field.values(), *index.tags.values()]
     ordered = index.ordered.values()
-    postings = sum(each.posting_count for each in inverted) + sum(map(len, ordered))
-    positions = sum(each.position_count for each in inverted)
-    postings_bytes = sum(each.memory_bytes for each in inverted)
-    postings_bytes += sum(each.memory_bytes for each in ordered)
+    postings = sum(inverted_index.posting_count for inverted_index in inverted) + sum(
+        map(len, ordered)
+    )
+    positions = sum(inverted_index.position_count for inverted_index in inverted)
+    postings_bytes = sum(inverted_index.memory_bytes for inverted_index in inverted)
+    postings_bytes += sum(ordered_index.memory_bytes for ordered_index in ordered)
     return {
         b"num_docs": len(index),
         b"max_doc_id": index.last_id,
         b"num_terms": len(index.text.vocabulary),
         b"num_records": postings,
         b"inverted_sz_mb": postings_bytes / _MB,
-        b"vector_index_sz_mb": sum(each.memory_bytes for each in index.vectors.values()) / _MB,
+        b"vector_index_sz_mb": sum(
+            vector_index.memory_bytes for vector_index in index.vectors.values()
+        )
+        / _MB,
         b"offset_vectors_sz_mb": POSITION_BYTES * positions / _MB,
         b"doc_table_size_mb": index.entries_bytes / _MB,
         b"sortable_values_size_mb": index.sort_values_bytes / _MB,

@@ -157,7 +157,7 @@ class _Pager:
     def _columns(self, hit: Hit, columns: list[Column]) -> Iterator[tuple[bytes, bytes | None]]:
         """Yield the title and value of each column that a hit has. Distances come first."""
         content = self._content_of(hit)
-        ordered = sorted(columns, key=lambda each: each.source not in hit.distances)
+        ordered = sorted(columns, key=lambda projection: projection.source not in hit.distances)
         for source, title in self._limits.timed(ordered):
             field = self._definition.field(source)
             if source in hit.distances:

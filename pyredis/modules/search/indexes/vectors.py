@@ -161,7 +161,7 @@ class VectorIndex:
         if among is None:
             rows = np.arange(len(self))
         else:
-            listed = [row for each in among for row in self._rows_by_document.get(each, ())]
+            listed = [row for document in among for row in self._rows_by_document.get(document, ())]
             rows = np.array(listed, np.intp)
         products = self._products(query, rows)
         squares, query_square = self._squared_lengths[rows], query @ query

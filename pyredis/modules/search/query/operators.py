@@ -148,7 +148,9 @@ class Intersection(_Compound):
         if not self._closeness.is_restrictive:
             return candidates
         return {
-            each for each in candidates if self._closeness.holds(self._words(each), self.limits)
+            document
+            for document in candidates
+            if self._closeness.holds(self._words(document), self.limits)
         }
 
 

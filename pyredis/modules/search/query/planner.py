@@ -74,7 +74,9 @@ class Planner:
 
     def _filtered(self, root: Operator) -> Operator:
         """Add the conditions that the request has outside of its query."""
-        filters = [_filter(self._scope, each) for each in self._scope.options.filters]
+        filters = [
+            _filter(self._scope, numeric_filter) for numeric_filter in self._scope.options.filters
+        ]
         return Intersection(self._limits, [root, *filters], Proximity()) if filters else root
 
     def _node(self, node: tree.Node, nesting: _Nesting) -> Operator | None:
@@ -100,7 +102,9 @@ class Planner:
     def _narrowed(self, nesting: _Nesting, names: set[bytes]) -> _Nesting:
         if self._scope.index.definition.omits_fields:
             return nesting
-        return nesting._replace(fields=tuple(each for each in nesting.fields if each.name in names))
+        return nesting._replace(
+            fields=tuple(candidate for candidate in nesting.fields if candidate.name in names)
+        )
 
     def _operator(
         self,

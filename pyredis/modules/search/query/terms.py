@@ -70,7 +70,9 @@ def plan_text(scope: Scope, node: tree.Text, fields: Sequence[TextField]) -> Ope
 
 def plan_tags(scope: Scope, node: tree.Tags, field: TagField) -> Operator:
     """Return the operator that searches a tag field. Raises Error."""
-    return any_of(scope.limits, [_tag(scope, each, field) for each in node.alternatives])
+    return any_of(
+        scope.limits, [_tag(scope, alternative, field) for alternative in node.alternatives]
+    )
 
 
 def _tag(scope: Scope, node: tree.Tag | tree.Pattern, field: TagField) -> Operator:
