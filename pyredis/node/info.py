@@ -514,12 +514,12 @@ def _replication(node: DataNode) -> Text:
     yield f"connected_slaves:{len(primary.replicas)}\r\n"
     if engine.config.min_replicas_to_write and engine.config.min_replicas_max_lag:
         yield f"min_slaves_good_slaves:{primary.acks.good_replicas}\r\n"
-    for number, each in enumerate(primary.replicas.values()):
-        if each.host:
+    for number, attached in enumerate(primary.replicas.values()):
+        if attached.host:
             yield (
-                f"slave{number}:ip={each.host},port={each.port},state={each.phase.info_name},"
-                f"offset={each.acked_offset},"
-                f"lag={each.lag_s(monotonic_ms) if each.online else 0}\r\n"
+                f"slave{number}:ip={attached.host},port={attached.port},state={attached.phase.info_name},"
+                f"offset={attached.acked_offset},"
+                f"lag={attached.lag_s(monotonic_ms) if attached.online else 0}\r\n"
             )
     backlog = primary.backlog
     yield (

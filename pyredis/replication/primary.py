@@ -218,11 +218,11 @@ class Primary:
     def _attach(self, replica: AttachedReplica, phase: Phase) -> None:
         """Add a replica whose PSYNC has been accepted to ``replicas``."""
         replica.acked_ms = replica.since_ms = self.engine.monotonic_ms
-        for each in self.replicas.values():
-            if each.port and (each.host, each.port) == (replica.host, replica.port):
+        for other in self.replicas.values():
+            if other.port and (other.host, other.port) == (replica.host, replica.port):
                 # This is probably the same replica, whose old connection stayed open when its host
                 # failed. We ignore that connection until its next ACK, or WAIT would count both.
-                each.has_acked = False
+                other.has_acked = False
         self.replicas[replica.session] = replica
         self.set_phase(replica, phase)
         self.engine.refresh(replica.session)  # The engine treats it as a replica from now on.

@@ -90,8 +90,9 @@ class Acks:
                 continue
             log(
                 "notice",
-                f"Lagging replica {replica.name} reported offset {offset - replica.acked_offset} behind "
-                f"master, lag={replica.lag_s(self._engine.monotonic_ms)}, "
+                f"Lagging replica {replica.name} reported offset "
+                f"{offset - replica.acked_offset} behind master, "
+                f"lag={replica.lag_s(self._engine.monotonic_ms)}, "
                 f"state={replica.phase.info_name}.",
             )
         if replicas:

@@ -134,8 +134,8 @@ class Diskless:
                 continue
             self._engine.log(
                 "notice",
-                f"Streamed RDB transfer with replica {recipient.name} succeeded. The command stream "
-                "begins after its first acknowledgement.",
+                f"Streamed RDB transfer with replica {recipient.name} succeeded. The command "
+                "stream begins after its first acknowledgement.",
             )
             self._primary.snapshots.await_ack(recipient)
         self._child.close_stream()
