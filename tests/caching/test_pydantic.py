@@ -2,6 +2,8 @@
 
 import datetime
 import functools
+import sys
+import types
 
 import pydantic
 import pytest
@@ -92,7 +94,9 @@ def test_a_secret_reaches_neither_a_key_nor_a_value(manual):
 
 
 @pytest.mark.parametrize("wrap", [lambda user: user, lambda user: Order[list[user]] | None])
-def test_generic_models_of_classes_with_one_name_stay_apart(manual, wrap):
+def test_generic_models_of_classes_with_one_name_stay_apart(manual, monkeypatch, wrap):
+    for user in (OldUser, NewUser):
+        monkeypatch.setitem(sys.modules, user.__module__, types.SimpleNamespace(User=user))
     kinds = [Order[wrap(user)] for user in (OldUser, NewUser)]
     cache, _ = manual(classes=kinds)
     empty = cached(cache, name="empty")(lambda kind: kind(lines=[]))
@@ -106,3 +110,11 @@ def test_a_root_model_keeps_its_private_attributes(manual):
     ranking._source = "votes"
     copy = manual(classes=[Ranking])[0].get("k", lambda: ranking)
     assert (copy, copy._source) == (ranking, "votes")
+
+
+@pytest.mark.parametrize("wrap", [lambda kind: kind, lambda kind: Order[kind]])
+def test_a_class_from_a_factory_cannot_pass_for_another_of_its_name(manual, wrap):
+    schema = cached(manual()[0], name="schema")(lambda kind: kind.model_json_schema())
+    assert schema(wrap(Line)) == wrap(Line).model_json_schema()
+    with pytest.raises(TypeError, match="Line is not the class that its module has"):
+        schema(wrap(pydantic.create_model("Line", __module__=__name__, color=str)))
