@@ -222,7 +222,8 @@ class Judge:
                 self._end(server, step, is_cut=cut_s is not None)
             elif server.is_up and listing != server.listing:
                 server.note_save(files, listing)
-            self._note_switch(server, files)
+            if step.verb not in ("set", "unset"):  # The journal's empty snapshot is no save.
+                self._note_switch(server, files)
         server.files, server.listing = files, listing
         self._judge_kept(server)
         self._judge_copies(server)
