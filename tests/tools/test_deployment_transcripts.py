@@ -84,6 +84,7 @@ def test_doctor(shell: Shell, names: dict[str, Any]) -> None:
         replies |= {"CONFIG GET": [], "INFO": info(**fields), "PUBSUB": ["channel", 0]}
         replies |= {"PING": "+PONG", "ACL DRYRUN": "+OK", "SENTINEL CONFIG GET": []}
         replies |= {"CLIENT LIST": "id=1 name=sentinel-1-cmd age=1 user=sentinel"}
+        replies |= {"SENTINEL MYID": address}
         replies |= {"INFO server": "-NOPERM", "DBSIZE": 0 if anonymous else "-NOAUTH"}
         with suppress(KeyError):
             shell.peers.script(address, {})
