@@ -1,6 +1,7 @@
 """What an application needs around its functions: URLs, binding, scopes, methods and traces."""
 
 import asyncio
+import contextvars
 import dataclasses
 import datetime
 import enum
@@ -173,6 +174,12 @@ def test_each_tenant_has_its_own_tags_queue_and_clear(manual, stored):
     with variable.set("a:b"):
         assert list(cache.get_many(["tagged", "plain", "queued"]).values()) == ["a:b"] * 3
         assert cache.backlog() == 1
+
+
+def test_a_missing_tenant_names_the_scope(manual):
+    cache, _ = manual(scope=contextvars.ContextVar("tenant").get)
+    with pytest.raises(LookupError, match="scope= found no tenant"):
+        cache.get("k")
 
 
 def test_tenants_share_no_load_in_an_outage(pyredis_server):
