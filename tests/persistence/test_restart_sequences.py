@@ -85,6 +85,11 @@ def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
         (14108, "start b; start a aof; write; cut a; start a aof; kill a; start a"),
         (14471, "start a aof; start b; fill a; write; kill a; start a aof"),
         (11020, "start a aof; write; unset a aof; nosave a; start a aof"),
+        (
+            12582,
+            "start a no-save; save a; backup a; kill a; start a; wait; write; cut a; "
+            "restore a snapshot tar; start a",
+        ),
         (2, f"{SAVED}backup a; save a; wait; cut a; restore a snapshot; start a"),
     ],
 )

@@ -105,6 +105,8 @@ class Chain:
         try:
             disk.copy_access(self.snapshot.name, name)
             write(file, as_annotations(fields))
+            if not disk.exists(stamp := files.stamp_name(self.snapshot)):
+                disk.create(stamp).close()  # The next sync makes the stamp's name durable too.
             disk.sync_directory()
         except OSError:
             remove_all(disk, [name])
