@@ -51,7 +51,8 @@ def test_one_button_settles_an_open_outcome(text: str, label: str, has_risk: boo
     response = run(text)
     assert is_open(response)
     assert response["advice"]["label"] == f"Settle it: {label}"
-    assert has_risk in (None, "No write is at risk" not in response["advice"]["text"])
+    assert has_risk in (None, "So far" not in response["advice"]["text"])
+    assert "at risk" not in response["advice"]["text"]  # The summary says that writes may be lost.
     assert response["notes"] == []
     settled = run(follow(text, response))
     assert not is_open(settled)
@@ -80,4 +81,6 @@ def test_a_damaged_aof_has_a_remedy_that_need_not_be_typed() -> None:
     text += "at 5s power-off n1\nat 5.5s start n1\n"
     (note,) = run(text)["notes"]
     assert note["type"] == "damaged-aof"
+    assert "Every run checks" in note["text"]
+    assert note["text"].endswith("are then lost.")
     assert run(editing.accept_damaged_aof(text))["story"]["passed"]

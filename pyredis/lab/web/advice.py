@@ -82,7 +82,9 @@ class _Adviser:
                 f"{winner} lacks {counted(at_risk, 'write')} that {listed(losers)} acknowledged."
             )
         else:
-            text += f"No write is at risk: that needs a client on the side of {listed(losers)}."
+            others = listed(losers)
+            text += f"So far, {winner} has every acknowledged write that is on {others}. "
+            text += f"A client that wrote to {others} now could lose its writes."
         return text, self._settlement(winner, losers)
 
     def _rank(self, name: str) -> tuple[int, int]:

@@ -355,7 +355,9 @@ def _notes(outcome: Outcome, end_us: int) -> list[Json]:
     if violation.kind == "down" and outcome.damaged_aofs:
         text = (
             f"{outcome.damaged_aofs[0]} refuses to start, as Redis does: the power cut has "
-            "damaged the end of its AOF. It starts if it may drop that end."
+            "damaged the end of its AOF. Every run checks that no server exits by itself, so this "
+            "one has failed. The server starts if it may drop that end, but any acknowledged "
+            "writes in that end are then lost."
         )
         return [{"text": text, "type": "damaged-aof", "line": 0}]
     text = f"The run failed at {violation.time_us / US_PER_S:g} s. {violation.text}"
