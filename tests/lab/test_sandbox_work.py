@@ -101,9 +101,10 @@ def test_a_change_after_undo_and_a_second_tab_lose_no_version(browser: Any) -> N
         write(other, f"{PAIR}# third")
         assert reloaded(page) == f"{PAIR}# first"
         versions = {reloaded(other)}
-        while other.get_by_role("button", name="Undo").is_enabled():
-            click(other, "Undo")
-            versions.add(scenario(other))
+        for label in ("Undo", "Redo"):
+            while other.get_by_role("button", name=label).is_enabled():
+                click(other, label)
+                versions.add(scenario(other))
         assert versions == {PAIR + each for each in ("", "# first", "# second", "# third")}
 
 
@@ -281,7 +282,7 @@ def test_a_request_that_fails_once_loses_nothing(browser: Any) -> None:
         wait_for_run(page, "kill b")
 
 
-def test_undo_goes_back_the_way_that_led_here_and_reaches_the_rest_last(browser: Any) -> None:
+def test_undo_goes_back_the_way_that_led_here_and_redo_reaches_the_rest(browser: Any) -> None:
     def steps() -> list[str]:
         return re.findall(r"(?m)^at \S+ (.*)", scenario(page))
 
@@ -293,11 +294,11 @@ def test_undo_goes_back_the_way_that_led_here_and_reaches_the_rest_last(browser:
         reloaded(page)
         choose(page, "b", "Pause")
         wait_for_run(page, "pause b")
-        for expected in (["kill a"], [], ["kill a", "start a"]):
+        for expected in (["kill a"], []):
             click(page, "Undo")
             assert steps() == expected
         assert page.get_by_role("button", name="Undo").is_disabled()
-        for expected in ([], ["kill a"], ["kill a", "pause b"]):
+        for expected in (["kill a"], ["kill a", "pause b"], ["kill a", "start a"]):
             click(page, "Redo")
             assert steps() == expected
 

@@ -2,7 +2,8 @@
 //
 // All tabs add to one list of versions, and a change after Undo removes none of them. So nothing
 // is lost until it is among the oldest of a full list. Versions that were undone before a change
-// are *abandoned*: Undo reaches them last, after all that have led to the present text.
+// are *abandoned*: Undo passes only those that have led to the present text, and Redo reaches
+// the abandoned ones after it.
 
 import { store, tabStore } from "./store.js";
 
@@ -92,7 +93,9 @@ export class Draft {
   }
 
   #neighbor(direction) {
-    const versions = [...new Set([...this.#abandoned(), ...this.#versions()])];
+    const abandoned = this.#abandoned();
+    const path = this.#versions().filter((version) => !abandoned.includes(version));
+    const versions = [...path, ...abandoned];
     return versions[versions.indexOf(this.#current) + direction];
   }
 
