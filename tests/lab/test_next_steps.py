@@ -8,7 +8,9 @@ from typing import Any
 
 import pytest
 
+from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.format import loads
+from pyredis.lab.story.recorder import record
 from pyredis.lab.web.api import Experiment, Sandbox
 from tests.lab.pages import Open, card, click, now, scenario
 from tests.lab.samples import PAIR
@@ -81,11 +83,32 @@ def test_two_clicks_lose_writes_and_why_agrees_with_the_story(browser: Any) -> N
         told = loss.inner_text()
         for words in ("Acknowledged by a", "Doomed: b became a primary", "first waits 8"):
             assert words in told
+        assert "Its command arrived at" in told
         loss.locator(".turn", has_text="a replaced its data").click()
         assert page.get_by_role("tab", name="Why?").get_attribute("aria-selected") == "true"
         assert page.inner_text(".loss") == told
         assert "partition" in page.locator(".panel > .because").inner_text()
         assert "_" not in page.inner_text(".inspector .panel")
+
+
+def test_an_answer_from_before_a_step_says_so(show: Open) -> None:
+    page = show(record(parse_scenario(f"{GROUP}at 3s kill a\n"), 1).story)
+    page.locator(".event", has_text="kill a").click()
+    page.get_by_role("tab", name="Why not?").click()
+    assert "before 'kill a')" in page.inner_text(".unmet")
+
+
+def test_an_outage_without_an_end_names_the_leader_that_is_out_of_reach(show: Open) -> None:
+    text = "raft 3\nload w1 to primary rate 2 from 1s\nat 5s partition {n1,w1}\nend 8s\n"
+    page = show(record(parse_scenario(text), 1).story)
+    assert "w1 was cut off from n3." in page.inner_text(".outage:has-text('over')")
+
+
+@pytest.mark.parametrize("defaults", ["", "set defaults pyredis\n"])
+def test_writes_are_in_the_files_only_if_there_is_a_journal(show: Open, defaults: str) -> None:
+    text = f"nodes a\n{defaults}load w1 to a rate 5\nat 1s kill a\nend 2s\n"
+    told = show(record(parse_scenario(text), 1).story).inner_text(".inspector")
+    assert ("in its files" in told) == ("a journal" in told) == bool(defaults)
 
 
 def test_why_shows_that_the_search_is_running(browser: Any) -> None:

@@ -10,10 +10,15 @@ const EXCERPT_LINES = 3; // before the deciding line; one more follows it
 
 const SEARCHING = "Looking for its cause: the simulator is repeating the run without each step…";
 
+const FILES = "Such a file is a snapshot, an AOF or, with pyredis' defaults, a journal.";
+
 const longestFirst = (a, b) => b.until - b.from - (a.until - a.from);
 
 /** Keep each duration on one line with its unit. */
 const unbroken = (text) => text.replace(/(?<=\d) (?=m?s\b)/g, "\u00a0");
+
+/** Drop the references between the lines of a reply to WHY, which is folded on the page. */
+const standalone = (text) => text.replace(/ \(see \w+\)/g, "");
 
 const sentence = (text) => `${text[0].toUpperCase()}${unbroken(text.slice(1))}.`;
 
@@ -100,6 +105,7 @@ export class Inspector {
       unavailable.map(({ client, count, where }) =>
         html("p", {}, `Unavailable but not lost: ${count} of ${client}'s writes (${where}).`),
       ),
+      unavailable.some(({ where }) => where.includes("its files")) && html("p.note", {}, FILES),
       html("h2", {}, "What happened"),
       this.#events(run.majorEvents),
       html(
@@ -117,6 +123,8 @@ export class Inspector {
     const { client, count, node, from, until, reached, because, doom, discard } = loss;
     const when = count > 1 ? `from ${clock(from)} to ${clock(until)}` : `at ${clock(from)}`;
     const copies = reached ? `, and copied to ${reached.join(", ") || "no other server"}` : "";
+    const path = doom ? run.pathOf(loss) : [];
+    const explained = path.find((event) => event.note); // Several nodes can have the same note.
     const link = (event) =>
       event && [
         html(
@@ -125,7 +133,8 @@ export class Inspector {
           html("span.time", {}, clock(event.time)),
           html("span", {}, unbroken(event.text)),
         ),
-        event.note && html("p.note.reason", {}, unbroken(event.note)),
+        event.rule === "ReconfigurationSent" && delivery(run, event),
+        event.note && event === explained && html("p.note.reason", {}, unbroken(event.note)),
       ];
     const turn = (label, { event, text }) => [
       html(
@@ -142,7 +151,7 @@ export class Inspector {
       html("p.figure", {}, html("strong", {}, counted(count, "write")), ` of ${client} lost`),
       because && html("p.because", {}, sentence(because.text)),
       html("p", {}, html("strong", {}, "Acknowledged"), unbroken(` by ${node} ${when}${copies}.`)),
-      doom && [turn("Doomed", doom), run.pathOf(loss).map(link), turn("Discarded", discard)],
+      doom && [turn("Doomed", doom), path.map(link), turn("Discarded", discard)],
     );
   }
 
@@ -175,6 +184,7 @@ export class Inspector {
       html("p.figure", {}, figure, ` without service for ${client}`),
       because && html("p.because", {}, sentence(because.text)),
       rows,
+      !ended && isolation(run, client, until),
     );
   }
 
@@ -263,12 +273,12 @@ export class Inspector {
         "button.answer",
         { onclick: () => this.actions.onNode(answer.node) },
         html("strong", {}, answer.node),
-        html("span", {}, running.includes(answer) ? answer.text : `It is ${state.status}.`),
+        html("span", {}, running.includes(answer) ? standalone(answer.text) : `It is ${state.status}.`),
       );
     };
     const absent = status === "up" ? "does not decide about failovers" : `is ${status}`;
     return [
-      own.map((answer) => checklist(run, answer)),
+      own.map((answer) => checklist(run, answer, time)),
       !own.length && html("p.note", {}, `${name} ${absent}.`),
       html("button.wide", toggle, `Show the world as ${name} believes it`),
       next && [
@@ -295,9 +305,36 @@ export class Inspector {
   }
 }
 
+/** Tell when the command of a Sentinel's decision has reached its server. */
+function delivery(run, decision) {
+  const message = run.story.events.find(
+    ({ cause, to }) => cause === decision.id && to === decision.numbers.server,
+  );
+  if (message?.arrived === undefined) return null;
+  const fate = message.arrived === null ? "never arrived" : `arrived at ${clock(message.arrived)}`;
+  return html("p.note.reason", {}, unbroken(`Its command ${fate}.`));
+}
+
+/** Name the primaries from which a client is cut off at a time, if there are any. */
+function isolation(run, client, time) {
+  const { blocked = [] } = run.state("", time);
+  const isCutOff = (name) => blocked.some((hosts) => hosts.includes(client) && hosts.includes(name));
+  const primaries = run.names("data").filter((name) => {
+    const { role, status } = run.state(name, time);
+    return role === "primary" && status === "up" && isCutOff(name);
+  });
+  if (!primaries.length) return null;
+  const text = `At ${clock(time)}, ${client} was cut off from ${primaries.join(" and ")}.`;
+  return html("p.note.reason", {}, unbroken(text));
+}
+
 /** List the conditions of a failover for one node, and explain the first one that is not met. */
-function checklist(run, answer) {
+function checklist(run, answer, time) {
   const first = run.unmetIndex(answer);
+  const step = run.majorEvents.findLast(
+    (event) => event.type === "fault" && event.id > answer.id && event.time <= time,
+  );
+  const asOf = ` (as of ${clock(answer.time)}${step ? `, before '${step.action}'` : ""})`;
   const item = (condition, index) => {
     if (index > first) return html("li.later", { "data-mark": "·" }, condition.text);
     if (index < first) {
@@ -308,7 +345,8 @@ function checklist(run, answer) {
       "li.unmet",
       { "data-mark": "✕" },
       html("strong", {}, `Not met: ${condition.text}`),
-      html("p", {}, answer.text, html("span.time", {}, unbroken(` (as of ${clock(answer.time)})`))),
+      html("p", {}, standalone(answer.text), html("span.time", {}, unbroken(asOf))),
+      step && html("p.note", {}, "A node learns of a step only from a message or a timeout."),
       source(run, condition, 0),
     );
   };
