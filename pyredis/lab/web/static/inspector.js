@@ -273,7 +273,11 @@ export class Inspector {
         "button.answer",
         { onclick: () => this.actions.onNode(answer.node) },
         html("strong", {}, answer.node),
-        html("span", {}, running.includes(answer) ? standalone(answer.text) : `It is ${state.status}.`),
+        html(
+          "span",
+          {},
+          running.includes(answer) ? standalone(answer.text) : `It is ${state.status}.`,
+        ),
       );
     };
     const absent = status === "up" ? "does not decide about failovers" : `is ${status}`;
@@ -318,7 +322,8 @@ function delivery(run, decision) {
 /** Name the primaries from which a client is cut off at a time, if there are any. */
 function isolation(run, client, time) {
   const { blocked = [] } = run.state("", time);
-  const isCutOff = (name) => blocked.some((hosts) => hosts.includes(client) && hosts.includes(name));
+  const isCutOff = (name) =>
+    blocked.some((hosts) => hosts.includes(client) && hosts.includes(name));
   const primaries = run.names("data").filter((name) => {
     const { role, status } = run.state(name, time);
     return role === "primary" && status === "up" && isCutOff(name);
