@@ -52,7 +52,7 @@ def test_heal_comes_after_the_failover_that_the_student_has_seen(browser: Any) -
         wait_for_run(page, "heal")
         story = page.inner_text(".inspector .events")
         assert story.index("confirmed the promotion") < story.index("heal")
-        assert story.index("no longer saw a as down") < story.index("told a to stop being a")
+        assert story.index("no longer saw a as down") < story.index("decided to demote a")
         assert "No write is lost. A loss needs" in page.inner_text(".advice")
         assert page.locator(".rewrite").count() == 0
 
@@ -68,7 +68,7 @@ def test_a_step_at_a_chosen_time_says_that_it_changes_the_past(browser: Any) -> 
         assert now(page)[0] == pytest.approx(chosen, abs=0.1)
         assert "that you had seen" in page.inner_text(".rewrite")
         click(page, "Take it after them instead")
-        page.locator(".event", has_text="told a to stop").wait_for()
+        page.locator(".event", has_text="decided to demote a").wait_for()
         assert scenario(page).count("heal") == 1
         assert page.locator(".rewrite").count() == 0
 
@@ -106,7 +106,7 @@ def test_an_outage_without_an_end_names_the_leader_that_is_out_of_reach(show: Op
 
 @pytest.mark.parametrize("defaults", ["", "set defaults pyredis\n"])
 def test_writes_are_in_the_files_only_if_there_is_a_journal(show: Open, defaults: str) -> None:
-    text = f"nodes a\n{defaults}load w1 to a rate 5\nat 1s kill a\nend 2s\n"
+    text = f"nodes a\n{defaults}load w1 to a rate 5 from 1s\nat 3s kill a\nend 4s\n"
     told = show(record(parse_scenario(text), 1).story).inner_text(".inspector")
     assert ("in its files" in told) == ("a journal" in told) == bool(defaults)
 

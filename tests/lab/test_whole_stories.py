@@ -67,3 +67,12 @@ def test_an_outage_that_the_server_ends_itself_is_not_blamed_on_the_sentinels() 
     (outage,) = record(parse_scenario(text), 1).story["outages"]
     reasons = [(reason["node"], reason["text"][:21]) for reason in outage["phases"][0]["reasons"]]
     assert reasons == [("a", "was down"), ("a", "held its clients back")]
+
+
+@pytest.mark.parametrize("defaults", ["", "set defaults pyredis\n"])
+def test_only_a_demotion_that_has_waited_has_the_note_on_the_wait(defaults: str) -> None:
+    lines = "sentinels s\nmonitor m a quorum 1 down-after 1s\nat 3s partition a\nat 6s heal\n"
+    scenario = parse_scenario(f"{PAIR}{lines}{defaults}".replace("end ", "# ") + "end 27s")
+    events = record(scenario, 1).story["events"]
+    demotions = [event for event in events if "decided to demote a" in event["text"]]
+    assert {"note" in event for event in demotions} == {not defaults}

@@ -51,6 +51,7 @@ class Sentence(NamedTuple):
     promotes: str = ""  # the field with the new primary; "self" if that is the deciding node
     clears: bool = False  # it ends a suspicion, and is major only if that suspicion was
     note: str = ""  # why the rule acts when it does, in whole sentences
+    note_after_ms: int = 0  # the note applies only to a decision this long after its cause
     by_reason: Mapping[str, Sentence] | None = None  # those that replace it for some reasons
 
     def given(self, fields: Mapping[str, Any]) -> Sentence:

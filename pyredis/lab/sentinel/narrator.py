@@ -39,11 +39,12 @@ HELLO_CHANNEL: Final = b"__sentinel__:hello"
 _IS_MASTER_DOWN: Final = "SENTINEL is-master-down-by-addr"
 
 _DEMOTION: Final = Sentence(
-    "told {server} to stop being a primary, and to follow {primary}",
+    "decided to demote {server} to a replica of {primary}",
     is_major=True,
     note="A Sentinel first waits 8 s, in case another one has just promoted that server. And it "
     "looks only when the reply to an INFO arrives, every 10 s. pyredis' defaults skip this wait "
     "for a primary that a failover has replaced.",
+    note_after_ms=8000,
 )
 _SENTENCES: Final = {
     "MonitoringStarted": Sentence("began to monitor {primary} as {group}, with quorum {quorum}"),
@@ -111,7 +112,8 @@ _SENTENCES: Final = {
     ),
     "PrimarySwitched": Sentence("began to send clients to {new} instead of {old}"),
     "ReconfigurationSent": Sentence(
-        "told {server} to follow {primary}: {reason:words}", by_reason={"WRONG_ROLE": _DEMOTION}
+        "decided to make {server} follow {primary}: {reason:words}",
+        by_reason={"WRONG_ROLE": _DEMOTION},
     ),
 }
 

@@ -11,6 +11,7 @@ from pyredis.lab.simulator import KINDS
 from pyredis.lab.story.conditions import failover_conditions
 from pyredis.lab.story.decisions import DecisionRecord, roles_of, source_at, source_file
 from pyredis.lab.story.inference import CauseFinder, is_suspicion, subject
+from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
     from pyredis.lab.run.narrator import Answer
@@ -147,6 +148,9 @@ class StoryBuilder:
             self._add_source(event, Origin(*record["origin"]))
         self._track_suspicion(event)
         self._causes.on_decision(event, triggers, self._states[name])
+        cause = event if event["cause"] is None else self._journal.events[event["cause"]]
+        if event["time"] - cause["time"] < sentence.note_after_ms * US_PER_MS:
+            event.pop("note", None)
         return event
 
     def _add_source(self, decision: Event, origin: Origin) -> None:

@@ -14,7 +14,7 @@ DURATION = r"([\d.]+ m?s)"
 _DECISIONS = (
     (r"marked (\S+) as down \(SDOWN\)", "MarkedSdown", r"\+sdown .*\b{}\b"),
     (r"no longer saw (\S+) as down", "ClearedSdown", r"-sdown .*\b{}\b"),
-    (r"told (\S+) to stop being a primary", "ReconfigurationSent", r"convert-to-slave .*\b{}\b"),
+    (r"decided to demote (\S+) to", "ReconfigurationSent", r"convert-to-slave .*\b{}\b"),
     (r"saw \w+ answer again.* of PFAIL", "PfailCleared", ""),
     (r"saw (\w+) answer again.* of FAIL", "FailCleared", r"Clear FAIL state for node {}"),
     (r"reached the quorum of (\d+) for", "MarkedOdown", r"\+odown .*#quorum \d+/{}"),
