@@ -27,7 +27,7 @@ def winner(votes: Iterable[str], needed: int) -> str | None:
 
 
 def epoch_limit(known_epoch: int) -> int:
-    """Return the largest epoch that one message from the network may advance us to.
+    """Return the largest epoch that one message from the network may advance this node to.
 
     Redis adopts any epoch, so one message with 2**63 - 1 leaves no epoch for
     later elections. Here any epoch up to the ceiling is accepted, so that a new node can always

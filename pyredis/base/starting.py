@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from pyredis.base.system.shortage import can_allocate
 
-_IMPORT_BYTES: Final = 8 << 20  # of address space; enough for any one library but numpy
+_IMPORT_BYTES: Final = 8 << 20  # This much address space is enough for any one library but numpy.
 
 guards: Final[list[Callable[[], AbstractContextManager[None]]]] = []
 """What encloses each such import. ``pyredis.testing`` adds a guard against the mocks of tests."""

@@ -16,21 +16,21 @@ disk before another node learns of it, unless the write fails: see ``Persist``. 
 the link actions that precede a ``Persist`` before it writes (``send_now``).
 
 A batch delivers all link events first, and then at most one ``Tick``. So a state machine that
-checks its timeouts only at a ``Tick`` never acts on one whose answer had arrived when the batch
-began.
+checks its timeouts only at a ``Tick`` never acts on a timeout whose answer had arrived when the
+batch began.
 
 A *link* is an outbound connection, identified by a number that the state machine chooses. Each
 component has its own driver, so different state machines may use the same numbers. A lost link
-produces no more events. A closed one still can in the same batch, and the state machine must ignore
-them. A link's number is not reused. ``deadline`` returns the latest time for
+produces no more events. A closed link can still produce events in the same batch, and the state
+machine must ignore them. A link's number is not reused. ``deadline`` returns the latest time for
 the next ``Tick``, and must be called again after every step.
 
 ``now_ms`` is monotonic time (``system.Clock``), so a state machine is unaffected by changes of the
-wall clock. One that must detect such changes (Sentinel's TILT mode) is given the ``Clock`` along
-with its settings, and compares the two clocks.
+wall clock. A state machine that must detect such changes (Sentinel's TILT mode) is given the
+``Clock`` along with its settings, and compares the two clocks.
 
-Inbound connections to the client port are not links but sessions: they carry commands. Those to a
-component's own port, such as the cluster bus, are links, and begin with ``Accepted``.
+Inbound connections to the client port are not links but sessions: they carry commands. Connections
+to a component's own port, such as the cluster bus, are links, and begin with ``Accepted``.
 """
 
 import sys
@@ -67,7 +67,7 @@ class Connected(NamedTuple):
     """Event: a ``Connect`` has succeeded and the link is open."""
 
     link: int
-    address: Address | None = None  # of both ends, as far as the driver knows
+    address: Address | None = None  # the addresses of both ends, if the driver knows them
 
 
 class Accepted(NamedTuple):
@@ -179,7 +179,7 @@ class Origin(NamedTuple):
     path: str
     line: int
     function: str
-    first_line: int  # of the function
+    first_line: int  # the line at which the function begins
 
 
 def _origin() -> Origin:

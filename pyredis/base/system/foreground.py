@@ -50,7 +50,8 @@ class ForegroundCommand:
         if sys.platform == "win32":
             from pyredis.base.system import win32
 
-            # Windows itself would search our own PATH, and would not find a script such as npm.cmd.
+            # Windows itself would search this process's PATH, and would not find a script such as
+            # npm.cmd.
             program = shutil.which(words[0], path=environment["PATH"])
             if program is None:
                 raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))

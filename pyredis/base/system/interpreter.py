@@ -1,7 +1,7 @@
 """The command line and the environment of every Python process that pyredis starts.
 
 With ``-m`` or ``-c``, Python searches the current folder for modules before its own library. A file
-named queue.py would then run in our child, even if another user has put it into a shared folder.
+named queue.py would then run in the child, even if another user has put it into a shared folder.
 """
 
 import contextlib
@@ -26,7 +26,7 @@ def python_command(*arguments: str) -> tuple[str, ...]:
 
 
 def child_environment(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return our environment with more variables. A child imports this very copy of pyredis."""
+    """Return the environment with more variables, so that a child imports this copy of pyredis."""
     inherited = os.environ.get("PYTHONPATH", "").split(os.pathsep)
     paths = [os.path.abspath(folder) for folder in inherited if folder]
     # An editable installation finds pyredis without searching the checkout, and so will the child.

@@ -24,7 +24,8 @@ class Restrictions(NamedTuple):
 
     has_memory_limit: bool
     is_confined: bool
-    can_import_all: bool  # of the standard library; otherwise only its common modules
+    # The whole standard library can be imported, and not only its common modules.
+    can_import_all: bool
 
 
 class _Syscall(NamedTuple):
@@ -232,7 +233,8 @@ def _restrict_files(call: Callable[..., int]) -> bool:
             continue
         rules.append((root, _READ_FOLDER))
         for name in os.listdir(root):
-            if not name.endswith("-packages"):  # those may have pyredis, and so the solutions
+            # The package folders may contain pyredis, and so the solutions.
+            if not name.endswith("-packages"):
                 rules.append((os.path.join(root, name), _READ_FILE))
     for path, right in rules:
         with contextlib.suppress(OSError):

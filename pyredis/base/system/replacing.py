@@ -18,7 +18,9 @@ PRIVATE: Final = 0o600
 """The mode of a new file that has data or passwords."""
 
 _CANNOT_RENAME: Final = (errno.EBUSY, errno.EXDEV, errno.EROFS, errno.EACCES, errno.EPERM)
-_STEM_CHARS: Final = 50  # of the target's name, so that the temporary name is never too long
+# Only this many characters of the target's name are used, so that the temporary name is never too
+# long.
+_STEM_CHARS: Final = 50
 
 
 def replace_file(

@@ -49,7 +49,7 @@ class Watchdog:
                 command, stdin=pipe, stdout=pipe, creationflags=own_console
             )
         else:
-            # If another watchdog kills our parent, this one must survive to clean up.
+            # If another watchdog kills the parent, this watchdog must survive to clean up.
             unmarked = {
                 name: value
                 for name, value in os.environ.items()
