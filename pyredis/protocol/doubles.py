@@ -86,7 +86,7 @@ def format_grisu(x: float) -> bytes:
     if x == 0.0 or not isfinite(x):
         return format_double(x)
     magnitude = abs(x)
-    exponent = frexp(magnitude)[1] - 64  # that of a mantissa with 64 bits
+    exponent = frexp(magnitude)[1] - 64  # the exponent for a mantissa of 64 bits
     mantissa = int(ldexp(magnitude, -exponent))
     below = mantissa - int(ldexp(magnitude - nextafter(magnitude, 0), -exponent)) // 2
     above = mantissa + int(ldexp(ulp(magnitude), -exponent)) // 2
@@ -218,13 +218,13 @@ def leading_double(text: bytes) -> float:
 # Long doubles
 
 _MANTISSA_BITS: Final = 64
-_EXPONENT_MIN: Final = -16445  # of the smallest denormal, 2**-16445
-_EXPONENT_MAX: Final = 16384 - _MANTISSA_BITS  # of a mantissa of full length
+_EXPONENT_MIN: Final = -16445  # the exponent of the smallest denormal, 2**-16445
+_EXPONENT_MAX: Final = 16384 - _MANTISSA_BITS  # the limit for a mantissa of full length
 _INFINITE: Final = 1 << 20  # the exponent that marks an infinity
 _DIGITS_MAX: Final = 5 * 1024 - 1  # longer texts are refused
 _CLAMP: Final = 50_000  # with a larger exponent, any accepted text overflows or underflows
 _DECADES_MAX: Final = 5000  # long doubles lie between 10**-4951 and 10**4933
-_DECIMAL_UNITS: Final[int] = 10**17  # of 17 decimal places in a whole
+_DECIMAL_UNITS: Final[int] = 10**17  # The number 1 has this many units of the 17th decimal place.
 _SHORT_DIGITS: Final = 18
 _POWERS_OF_TEN: Final[tuple[int, ...]] = tuple(10**k for k in range(_SHORT_DIGITS + 1))
 _MINUS: Final = ord("-")
@@ -252,7 +252,7 @@ class LongDouble:
 
     def exceeds(self, other: LongDouble) -> bool:
         """Return whether this number is greater than ``other``. Either may be infinite."""
-        if self.finite != other.finite:  # the sign of the infinite one decides
+        if self.finite != other.finite:  # The sign of the infinite operand decides.
             return other.mantissa < 0 if self.finite else self.mantissa > 0
         low = min(self.exponent, other.exponent)
         return self.mantissa << (self.exponent - low) > other.mantissa << (other.exponent - low)

@@ -355,8 +355,8 @@ def compile_glob(
 def compile_union(patterns: Iterable[bytes]) -> Callable[[bytes], object]:
     """Return a function whose result is true if a byte string matches any of the patterns.
 
-    This is for patterns that are tested very often. The short ones become one regular expression,
-    but only so many that compiling it takes milliseconds.
+    This is for patterns that are tested very often. Short patterns are combined into one regular
+    expression. Their number is limited, so that compiling it takes only milliseconds.
     """
     short: list[bytes] = []
     others: list[Callable[[bytes], object]] = []
@@ -387,7 +387,7 @@ def compile_search(names: Sequence[bytes]) -> Callable[[bytes], list[bytes]]:
         return int(text.translate(digit_of_byte)[::-1] or b"0", 2)
 
     nul = _EXACT[0]
-    ends = places_of(nul)  # of the names that have not been returned yet
+    ends = places_of(nul)  # the ends of the names that have not been returned yet
     inner = places_of(_ANY & ~nul)
     starts = inner & ~(inner << 1)
 

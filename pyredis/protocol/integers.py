@@ -11,7 +11,7 @@ import re
 from typing import Final
 
 _NUMBER: Final = re.compile(rb"[ \t-\r]*+([+-]?)(?=[0-9])0*+([0-9]*+)")
-_DIGITS_MAX: Final = 20  # of 2**64 - 1
+_DIGITS_MAX: Final = 20  # the number of digits of 2**64 - 1
 _INT64_MAX: Final = (1 << 63) - 1
 _UINT64_MAX: Final = (1 << 64) - 1
 

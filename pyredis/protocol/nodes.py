@@ -93,7 +93,7 @@ class InitialNode(NamedTuple):
     node_id: str
     host: str
     port: int
-    hostname: str = ""  # the one that it announces, if any
+    hostname: str = ""  # the host name that the node announces, if any
 
 
 def divide_slots(shard_count: int) -> list[tuple[int, int]]:

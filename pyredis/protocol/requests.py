@@ -56,7 +56,8 @@ class RequestReader:
                          ^ _start                          ^ _pos
 
     The bytes before ``_pos`` are deleted once there are many: by ``_forget`` after a request, and
-    by ``receive`` in the middle of one. ``_dropped`` counts those of the second part.
+    by ``receive`` in the middle of a request. ``_dropped`` counts the deleted bytes of the second
+    part.
     """
 
     __slots__ = (
@@ -76,7 +77,7 @@ class RequestReader:
         self._buffer = bytearray()
         self._pos = 0
         self._start = 0  # where the buffered part of the request being read begins
-        self._dropped = 0  # how many of its bytes are no longer in the buffer
+        self._dropped = 0  # the bytes of that request that are no longer in the buffer
         self._left = 0  # arguments still to come, 0 between requests
         self._bulk: int | None = None  # length of the argument being read, None before its header
         self._argv: list[bytes] = []
@@ -87,7 +88,7 @@ class RequestReader:
     def receive(self, data: bytes) -> None:
         """Add bytes from the connection."""
         if self._pos > _KEEP_BYTES:
-            # A long request: what was read of it is in _argv, so let go of the raw bytes.
+            # The parsed arguments of a long request are in ``_argv``, so their raw bytes can go.
             self._dropped += self._pos - self._start
             self._start = 0
             del self._buffer[: self._pos]

@@ -28,7 +28,7 @@ def split(data: bytes, count: int) -> tuple[list[bytes], int, int]:
     args = lines[1::2]
     headers = lines[0 : 2 * len(args) : 2]
     sizes = [len(arg) for arg in args]
-    # Usually all are valid, and one comparison of two lists shows that.
+    # Usually all headers are valid, and one comparison of two lists shows that.
     if args and (max(sizes) >= LIMIT_BYTES or headers != [_HEADERS[size] for size in sizes]):
         valid = 0
         for header, size in zip(headers, sizes, strict=True):

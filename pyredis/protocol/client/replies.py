@@ -70,7 +70,7 @@ class Verbatim(bytes):
 
 
 _DEPTH_MAX: Final = 256  # deeper replies would exhaust the stack of the code that walks them
-_ATTRIBUTES: Final = b"|"  # they describe the next value, and are not an element
+_ATTRIBUTES: Final = b"|"  # Attributes describe the next value, and are not an element.
 _AGGREGATES: Final[dict[bytes, Callable[[list[Any]], Reply]]] = {
     b"*": list,
     b"~": Set,
@@ -106,7 +106,7 @@ class ReplyReader:
         self._buffer = b""
         self._at = 0  # the first byte of the buffer that has not been parsed
         self._chunks: list[bytes] = []  # received, but not joined to the buffer yet
-        self._missing_bytes = 0  # of the bulk string that is being received
+        self._missing_bytes = 0  # the bytes that the current bulk string still lacks
         self._open: list[tuple[bytes, int, list[Reply]]] = []  # aggregates: kind, size, elements
 
     def receive(self, data: bytes) -> None:
