@@ -154,7 +154,7 @@ def _words(line: str) -> list[str]:
 
 
 def _lines(content: str) -> list[str]:
-    """Split a text into lines. If it ends with a line end, the last one is empty."""
+    """Split a text into lines. If it ends with a line end, the last line is empty."""
     return [decode(line) for line in split_lines(encode(content) + b" ")] if content else []
 
 
@@ -551,7 +551,7 @@ class DiskFiles:
             pass
 
     def replace(self, path: str, content: bytes) -> None:
-        """Replace the content of a file and sync it. A new one is private. Raises OSError."""
+        """Replace the content of a file and sync it. A new file is private. Raises OSError."""
         replace_file(path, [content], mode=PRIVATE)
 
 

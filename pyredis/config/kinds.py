@@ -56,7 +56,7 @@ def quoted(text: str) -> str:
 
 
 def as_words(*words: str) -> str:
-    """Join words for a configuration file, and quote those that it would not read back."""
+    """Join words for a configuration file, quoting any word that would be misread."""
     return " ".join(word if re.fullmatch(r"[!#-&(-~]+", word) else quoted(word) for word in words)
 
 
