@@ -101,7 +101,8 @@ class Encoder:
     __slots__ = ("_compresses", "key")
 
     def __init__(self, compresses: bool, key: bytes = b"") -> None:
-        self.key = key  # of the value that is being encoded; Redis saves a time series with it
+        # This is the key of the value being encoded. Redis saves it as part of a time series.
+        self.key = key
         self._compresses = compresses
 
     def string(self, text: bytes) -> bytes:

@@ -1,7 +1,7 @@
 """The interface that every data type implements, and the code shared by all collections.
 
 A ``DataType`` has no state. Its methods take the value as an argument, because a string is a plain
-``bytes`` or ``int`` object, which cannot have methods of ours. The counterpart in Redis is
+``bytes`` or ``int`` object, to which no methods can be added. The counterpart in Redis is
 ``RedisModuleTypeMethods``; for its built-in types, Redis switches on ``robj.type`` instead.
 """
 

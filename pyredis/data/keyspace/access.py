@@ -8,8 +8,9 @@ what is recorded:
     lrm    the time of the last lookup for writing (least recently modified)
     lfu    a ``Frequency``: a counter that grows with use and decays with time
 
-A switch of the policy does not visit the keys. A key whose record is of the other kind counts as
-new. Keys with equal records share one object, so a record costs only its entry in the table.
+A switch of the policy does not visit the keys. A key counts as new if its record is a time where
+the policy needs a counter, or the reverse. Keys with equal records share one object, so a record
+costs only its entry in the table.
 
 Source: the Redis documentation, "Key eviction". Differs from Redis: under LRM, a write command
 that turns out to change nothing updates the time, too. BZPOPMIN, BZPOPMAX and BZMPOP count as one
@@ -42,7 +43,7 @@ _shared_frequency: Final = lru_cache(maxsize=1024)(Frequency)
 
 
 class AccessTable:
-    """The access data of one database's keys. A method's key must exist. All methods are O(1)."""
+    """The access data of one database's keys. Each method needs an existing key, and is O(1)."""
 
     __slots__ = ("_ks", "records")
 

@@ -18,8 +18,9 @@ Each step of `active-expire-effort` increases the page size and the slow cycle's
 the tolerance.
 
 One page decides for a whole database, so it must be a fair sample. Redis takes its pages in the
-order of a hash table. A dict has the order of insertion, so ours come from a ``ShuffledIndex``.
-Each deletion is a separate execution unit: it is notified and propagated before the next.
+order of a hash table. A dict has the order of insertion, so the pages here come from a
+``ShuffledIndex``. Each deletion is a separate execution unit: it is notified and propagated before
+the next.
 
 Hash fields need no sampling, because ``Database.field_deadlines`` orders hashes by their next field
 expiry. As in Redis, they are outside the time budget: a slow cycle deletes up to 16,000 of them at
@@ -30,9 +31,9 @@ Source: the design and the constants are Redis' (``activeExpireCycle``), as desc
 documentation of EXPIRE and in redis.conf. Differs from Redis: Redis walks hash table buckets, which
 may be empty, and skips sparse tables; the index has no buckets, so nothing is skipped. Also, the
 clock is read after every page, since a page is slower here but reading the clock is not. Redis'
-limit for fields depends on the number of databases, and rises after a million. Ours is fixed, and
-the work on fields also ends after 250 ms. Redis' fast cycles have a fixed millisecond, and do not
-run while no client is active.
+limit for fields depends on the number of databases, and rises after a million. The limit of pyredis
+is fixed, and the work on fields also ends after 250 ms. Redis' fast cycles have a fixed limit of
+one millisecond, and do not run while no client is active.
 
 Cost: O(keys per page) per page, bounded by the cycle's time budget, and O(log n) per field.
 """
@@ -96,7 +97,7 @@ class ActiveExpire:
         self._next_fields_db_index = 0
 
     def run(self, hz: int, effort: int, fast_ns: int | None = None) -> int:
-        """Run a slow cycle, or a fast one of ``fast_ns``. Return the number of keys deleted.
+        """Run a slow cycle, or a fast cycle of ``fast_ns``. Return the number of keys deleted.
 
         ``hz`` is the frequency of the slow cycle, and ``effort`` is ``active-expire-effort`` (1 to
         10).
@@ -148,7 +149,7 @@ class ActiveExpire:
     def _expire_page(self, db: Database, page_keys: int) -> tuple[int, int]:
         """Check the next page of a database's keys; return (keys deleted, keys checked)."""
         deleted = 0
-        ttls_ms = []  # of the keys that stay
+        ttls_ms = []  # the remaining TTLs of the keys that are not deleted
         for key in expiring_keys(db).next_page(page_keys):
             if db.is_expired(key):
                 if self.ks.hidden_slots and self.ks.in_hidden_slot(key):
@@ -188,11 +189,11 @@ class ActiveExpire:
     def _expire_fields_of_hash(self, db: Database, key: bytes, passed_ms: int, limit: int) -> int:
         """Delete a page of a hash's expired fields, at most ``limit``, and return their number."""
         if self.ks.hidden_slots and self.ks.in_hidden_slot(key):
-            db.field_deadlines.set(key, passed_ms + 1)  # The next cycle looks at it again.
+            db.field_deadlines.set(key, passed_ms + 1)  # The next cycle visits the hash again.
             return 0
         value = db.data[key]
         fields = value.deadlines.due(passed_ms, min(limit, PAGE_FIELDS))
-        db.track_field_expiry(key, value)  # registers the hash again, for its remaining fields
+        db.track_field_expiry(key, value)  # This registers the hash again, for its other fields.
         if fields:
             field_expiry.delete_expired(db, key, value, fields)
             self.expired_fields += len(fields)

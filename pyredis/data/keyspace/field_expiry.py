@@ -1,4 +1,4 @@
-"""Lazy expiry of hash fields and set members: an expired one is invisible, and deleted on access.
+"""Lazy expiry of hash fields and set members: once expired, they are hidden and then deleted.
 
 Both work alike, so here a *field* is also a set's member. ``KINDS`` has the words that differ.
 
@@ -11,7 +11,8 @@ expiry.
 Most commands delete only the fields that they name. Commands that list a collection skip expired
 fields but leave them for the active expire cycle. As in Redis, HLEN and SCARD therefore include
 expired fields, and a key can exist although all of its fields have expired. A write that depends on
-the whole collection first deletes all of them (`purged`), or a replica would get another result.
+the whole collection first deletes all expired fields (`purged`), or a replica would get another
+result.
 
 Cost: O(1) to check a field and O(log n) to delete it.
 """
@@ -43,14 +44,14 @@ KINDS: Final[dict[type[Keyed], Kind]] = {
 
 
 def visible(db: Database, key: bytes, value: Hash, field: bytes) -> bytes | None:
-    """Return a field's value, or None if missing or expired. A primary deletes an expired one."""
+    """Return a field's value, or None if missing or expired. A primary deletes it if expired."""
     if value.deadlines is not None and not is_present(db, key, value, field):
         return None
     return value.fields.get(field)
 
 
 def is_present(db: Database, key: bytes, value: Keyed, field: bytes) -> bool:
-    """Return whether a field exists and has not expired. A primary deletes one that has."""
+    """Return whether a field exists and has not expired. A primary deletes an expired field."""
     return field in value and not remove_expired(db, key, value, (field,), reports_last=False)
 
 

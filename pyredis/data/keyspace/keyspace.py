@@ -1,7 +1,7 @@
 """State shared by all databases of a server: the cached time, counters and pending effects.
 
 The time is cached once per batch of commands, so a lookup never reads a clock. Databases read these
-fields directly, so setting one affects all of them.
+fields directly, so setting a field affects all databases.
 """
 
 from binascii import crc32
@@ -99,17 +99,17 @@ class Keyspace:
         self.shows_expired = False  # DEBUG SET-ALLOW-ACCESS-EXPIRED
         self.lazy_expire_unlink = False  # the directive lazyfree-lazy-expire
         self.is_writable_replica = False
-        # Has a writable replica delete a key by itself, at a Unix time in ms.
+        # This callback makes a writable replica delete a key by itself, at a Unix time in ms.
         self.expire_locally: Callable[[Database, bytes, int], None] = lambda db, key, when_ms: None
 
         # In a cluster: the bitmap of the hash slots whose keys are stored, but are not served.
         self.hidden_slots = 0
-        # Those of other shards. Keys that are left in them still expire, but are not listed.
+        # The bitmap of other shards' slots. Keys left in them still expire, but are not listed.
         self.foreign_slots = 0
 
         # Raft
         self.is_raft_leader = False
-        # The keys in which the leader has treated something as expired, and has yet to delete it.
+        # The keys, or keys with fields, that the leader has treated as expired but not yet deleted.
         self.seen_expired: dict[tuple[Database, bytes], None] = {}
         # Every member must reach the same data by the effects of a command, also where a replica of
         # Redis may differ.
@@ -119,10 +119,10 @@ class Keyspace:
 
         # Counters
         self.hits = self.misses = self.expired = self.expired_fields = 0
-        self.dirty = 0  # all changes so far; a command that raises it is a write to propagate
-        self.dirty_by_server = 0  # those of them that nobody has asked for, such as a cleanup
+        self.dirty = 0  # This counts all changes. A command that increases it is propagated.
+        self.dirty_by_server = 0  # the changes that no client has asked for, such as a cleanup
 
-        # Who needs to know about changes. The engine keeps these attributes up to date.
+        # These attributes say who needs to know about changes. The engine keeps them up to date.
         self.has_feeds = False  # the AOF or the replicas need the commands
         self.observed = False  # WATCH, tracking or keyspace notifications need the events
         self.ignored: frozenset[str] = frozenset()  # the events that are not to be published
@@ -134,12 +134,13 @@ class Keyspace:
         self.unit = Unit()  # the events to deliver and the commands to propagate
         self.ready: dict[tuple[Database, bytes], None] = {}  # keys whose blocked clients may run
         self.is_packing_due = False  # ``pack_queues`` must be called
-        self.unmeasured: set[Observer] = set()  # those that have yet to read changed values
+        self.unmeasured: set[Observer] = set()  # the observers that have yet to read changed values
         self.headroom_bytes = NO_LIMIT  # the distance to maxmemory; if negative, check the limit
 
         self.free: Callable[[Value], None] = _drop  # frees a deleted value (``lazyfree.py``)
         self.dbs = [Database(self, index) for index in range(count)]
-        # Those that have keys, or had some lately, in order. Periodic tasks visit no others.
+        # The databases that have keys, or had some lately, by number. Periodic tasks visit no
+        # others.
         self.dbs_in_use: list[Database] = []
 
     def set_time(self, now_ms: int, monotonic_ms: int) -> None:
@@ -211,7 +212,7 @@ class Keyspace:
             insort(self.dbs_in_use, db, key=_NUMBER)
 
     def dbs_in_turn(self, first_index: int) -> list[Database]:
-        """Return the databases in use from this number on, and then those before it."""
+        """Return the databases in use, beginning at ``first_index`` and wrapping around."""
         at = bisect_left(self.dbs_in_use, first_index, key=_NUMBER)
         return self.dbs_in_use[at:] + self.dbs_in_use[:at]
 
@@ -237,7 +238,7 @@ class Keyspace:
                 db.packer.cron(db)
 
     def pack_some(self, hot_bytes_max: int) -> bool:
-        """Do a slice of the packing that makes room, and return False if none is left.
+        """Pack some values to free memory. Return False if no value is left to pack.
 
         Hot values are packed only if they take more than ``hot_bytes_max`` in all databases.
         """
@@ -271,7 +272,7 @@ class Keyspace:
         return bool(self.hidden_slots >> slot_of(key) & 1)
 
     def visible(self, keys: list[bytes]) -> list[bytes]:
-        """Return those of ``keys`` that are not in a hidden slot. O(1) if no slot is hidden."""
+        """Return the keys that are not in a hidden slot. O(1) if no slot is hidden."""
         if not self.hidden_slots:
             return keys
         return [key for key in keys if not self.in_hidden_slot(key)]
@@ -285,8 +286,8 @@ class Keyspace:
     def note_seen_expired(self, db: Database, key: bytes) -> None:
         """Record that a key, or a field of it, was treated as expired but was not deleted.
 
-        Only a Raft leader needs to know. It deletes these afterwards, because a successor with a
-        slower clock would show them to clients again.
+        Only a Raft leader needs to know. It deletes such keys and fields afterwards, because a
+        successor with a slower clock would show them to clients again.
         """
         if self.is_raft_leader:
             self.seen_expired[db, key] = None

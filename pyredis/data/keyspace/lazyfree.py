@@ -40,11 +40,12 @@ SMALL_MAX: Final = 64  # values with at most this many elements are freed immedi
 SLICE_NS: Final = 1_000_000
 _CHUNK: Final = 256  # elements freed between two clock readings
 _BULK_MAX: Final = 50_000  # a dict of this many strings is cleared in about two milliseconds
-# The delay of the queue from which a new value is freed at once. It grows with the value's size,
-# because so does the pause for which all clients then wait.
+# If the queue is further behind than this, a new value is freed at once. The limit grows with the
+# value's size, because all clients wait longer while a larger value is freed.
 _DELAY_MAX_NS: Final = 50_000_000
 _DELAY_PER_ELEMENT_NS: Final = 2000
-_PARTS_DEPTH: Final = 3  # a value, its list of blocks, ...
+# the levels of a value that are searched for containers, such as its list of blocks
+_PARTS_DEPTH: Final = 3
 
 _CONTAINERS: Final = frozenset((dict, defaultdict, list, set, deque))
 _PLAIN: Final = STRING_TYPES | PACKED_CLASSES | {float, str, bool, tuple, type(None)}

@@ -2,7 +2,7 @@
 
 Three parts of a server keep state that is derived from the values: the memory *account* under
 ``maxmemory``, the *indexer* of search, and the *value index* that finds time series by label. A
-database has a single ``observer`` for all, so a write without them pays for one comparison:
+database has a single ``observer`` for all three, so a write pays one comparison if none exists:
 
     none of them        None
     only an account     that account
@@ -62,13 +62,13 @@ class Indexer(Protocol):
         """Note that the value or a TTL of a key changes. Return whether it must be indexed."""
 
     def pass_over(self, key: bytes, field: bytes) -> bool:
-        """Record the write of one hash field if it needs no indexing. Return whether it did."""
+        """Record the write of one hash field and return True, unless the field needs indexing."""
 
     def apply_changes(self) -> None:
         """Index the keys that were noted."""
 
     def remove_now(self, key: bytes) -> bool:
-        """Remove a key from all indexes, unless a command deletes it. Return whether it did."""
+        """Remove a key from all indexes and return True, unless a command is deleting the key."""
 
     def database_cleared(self) -> None:
         """Drop all indexes, because the data is flushed, or is replaced by that of a file."""

@@ -51,18 +51,19 @@ SMALL_KEYS_MAX: Final = 1 << 15
 """The most keys of a database that has an allowance."""
 USES_HOT: Final = 3
 
-_NO_KEYS: Final[dict[bytes, bytes]] = {}  # shared: most databases of a server are never used
+# This dict is shared, since most databases of a server are never used.
+_NO_KEYS: Final[dict[bytes, bytes]] = {}
 _PERIODS: Final = 64  # a stamp is period * 4 + uses, and the periods repeat
 _STAMPS: Final = tuple(bytes((number,)) for number in range(256))
 _NEW_SPARED: Final = 16  # new values that are spared after an unpacking within the allowance
-_NEW_BYTES: Final = 80  # what each is assumed to take of it
+_NEW_BYTES: Final = 80  # the part of the allowance that each new value is assumed to take
 _VISIT_BYTES: Final = 32  # the cost of looking at a key, in the unit of SLICE_BYTES
 
 
 class Packer:
     """The keys of one database whose values are waiting to be packed.
 
-    Each is mapped to the stamp that its value will get.
+    Each key is mapped to the stamp that its value will get.
     """
 
     __slots__ = (
@@ -80,11 +81,13 @@ class Packer:
         self._queue: dict[bytes, bytes] = {}
         self._hot: dict[bytes, bytes] = {}
         self._spared: dict[bytes, bytes] = {}
-        self._cooling = _NO_KEYS  # no longer hot or spared
+        self._cooling = _NO_KEYS  # the keys that are no longer hot or spared
         self._period = 0
-        self._allowance = ALLOWANCE_BYTES  # what is left of it
+        self._allowance = ALLOWANCE_BYTES  # the bytes that are left of the allowance
         self._new_spared = 0
-        self.hot_bytes = 0  # under maxmemory, the size of the hot values, with those deleted since
+        # Under maxmemory, this is the size of the hot values, including hot values that have been
+        # deleted since.
+        self.hot_bytes = 0
 
     def add(self, db: Database, key: bytes) -> None:
         """Register a key whose value is a new collection."""
@@ -114,7 +117,7 @@ class Packer:
             db.ks.is_packing_due = db.ks.work_pending = True
 
     def unpack(self, db: Database, key: bytes, packed: Packed) -> Any:
-        """Replace the packed value of a key by an ordinary collection, and return that."""
+        """Replace the packed value of a key by an ordinary collection, and return it."""
         value = db.data[key] = packed.unpack()
         if db.account is not None:
             db.account.replaced(key, packed, value)
@@ -156,7 +159,7 @@ class Packer:
             _pack_slice(db, self._cooling)
 
     def cool_down(self) -> None:
-        """Let the hot and the spared values be packed. Those in use will become hot again."""
+        """Let the hot and the spared values be packed. Values in use will become hot again."""
         self._cooling = self._cooling or {}  # never ``_NO_KEYS``
         self._cooling |= self._hot
         self._cooling |= self._spared
@@ -165,7 +168,7 @@ class Packer:
         self.hot_bytes = 0
 
     def pack_some(self, db: Database) -> bool:
-        """Pack a slice of the values that are not hot, to make room; False if there are none."""
+        """Pack some values that are not hot, to free memory. Return False if there are none."""
         if self._spared:
             self._allowance = self._new_spared = 0
         waiting = self._cooling or self._queue or self._spared

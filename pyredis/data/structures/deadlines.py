@@ -26,7 +26,8 @@ class Deadlines[Name: (bytes, int)]:
         """Create an empty collection."""
         self.when: dict[Name, int] = {}
         self._heap: list[tuple[int, Name]] = _NO_ENTRIES
-        self._stale_bytes = 0  # of the entries that have become stale since the last rebuild
+        # the size of the entries that have become stale since the last rebuild
+        self._stale_bytes = 0
 
     def __len__(self) -> int:
         """Return the number of names."""

@@ -90,7 +90,7 @@ _BASE64: Final = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678
 _FROM_BASE64: Final = bytes(max(_BASE64.find(char), 0) for char in range(256))
 _TO_BASE64: Final = _BASE64 * 4
 _DENSE_BITS: Final = REGISTERS * 6
-_LOWEST_BITS: Final = int("041" * (REGISTERS // 2), 16)  # of each register's six
+_LOWEST_BITS: Final = int("041" * (REGISTERS // 2), 16)  # the lowest of each register's six bits
 _TOP_BITS: Final = _LOWEST_BITS << 5
 _LOW_BITS: Final = _TOP_BITS - _LOWEST_BITS
 _FIRST_HALF: Final = (1 << _DENSE_BITS // 2) - 1
@@ -459,7 +459,7 @@ def count_distinct(elements: Iterable[bytes], limit: int) -> int:
     Nothing is stored, so the registers need no encoding: a dict has those that are not 0.
     """
     ranks: dict[int, int] = {}
-    counts = [REGISTERS] + [0] * _RANK_MAX  # of the registers that have each rank
+    counts = [REGISTERS] + [0] * _RANK_MAX  # the number of registers that have each rank
     found = 0
     for page in batched(elements, _PAGE, strict=False):
         for h in _hash_page(page):
