@@ -52,7 +52,7 @@ class LoggedCall(NamedTuple):
     argv: tuple[bytes, ...]
     peer: str
     name: bytes
-    argument_count: int  # before ``argv`` was cut
+    argument_count: int  # the count before ``argv`` was shortened
 
 
 class CommandLog:

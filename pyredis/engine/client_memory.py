@@ -64,10 +64,11 @@ class ClientMemory:
         self.limit_bytes = 0
         self.sizes: dict[Session, int] = {}  # ordered by when each client entered its bucket
         self.total = 0
-        self.lasting_bytes = 0  # the part of the total for which keys are evicted
+        self.lasting_bytes = 0  # the part of the total that counts toward maxmemory
         self.queued_bytes = 0  # the part that open transactions hold
         self._parts: dict[Session, tuple[int, int]] = {}  # these two parts for each client
-        self.stale: dict[Session, None] = {}  # was active since it was measured
+        # the clients that were active since they were measured
+        self.stale: dict[Session, None] = {}
         self._sweep: list[Session] = []  # the clients that the cron has yet to measure
 
     def apply_settings(self) -> None:
@@ -114,7 +115,7 @@ class ClientMemory:
         """Count at once a change of what a client holds, such as its subscriptions."""
         if self.on:
             self.measure(session)
-            self.stale[session] = None  # its reply is still to come
+            self.stale[session] = None  # The client's reply has yet to be counted.
             if 0 < self.limit_bytes <= self.total:
                 self._engine.ks.request_memory_check()
 
@@ -189,7 +190,8 @@ class ClientMemory:
             line = client_line(session, engine.monotonic_ms).decode("utf-8", "replace")
             engine.log("notice", f"Evicting client: {line}")
             engine.stats.evicted_clients += 1
-            engine.close(session, "now")  # even the current client: its replies are the problem
+            # Even the current client is closed at once, because its replies are the problem.
+            engine.close(session, "now")
             engine.disconnect(session)
             self.forget(session)
             if self.total < self.limit_bytes:

@@ -73,7 +73,7 @@ class Context:
         return wire
 
     def require_room_for(self, key: bytes, value: Value, db: Database | None = None) -> None:
-        """Raise Error if ``maxmemory`` leaves no room to store ``value`` instead of the key's own.
+        """Raise Error if replacing the key's value by ``value`` cannot fit into ``maxmemory``.
 
         This is for a value that can be much larger than the request, such as the union of two sets.
         """

@@ -8,6 +8,7 @@ class DebugSwitches:
     """The DEBUG switches of one server, all off by default."""
 
     cron_paused: bool = False
-    checksums_ignored: bool = False  # of RDB files and DUMP payloads that are read
-    scripts_may_call_all: bool = False  # even what is flagged noscript
+    # This applies to the RDB files and DUMP payloads that are read.
+    checksums_ignored: bool = False
+    scripts_may_call_all: bool = False  # Scripts may even call commands with the flag noscript.
     aof_flush_pause_us: int = 0  # a pause before each write to the AOF

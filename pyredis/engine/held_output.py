@@ -1,4 +1,4 @@
-"""Output that waits: for a server that runs commands before it knows that their effects will last.
+"""Holds output back, for a server that runs commands before it knows that their writes will last.
 
 A Raft leader is such a server. At the end of each batch it takes the output that may depend on the
 dataset out of the sessions, together with a condition, and puts it back when the condition holds.
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 class _Batch(NamedTuple):
     may_leave: Callable[[], bool]
-    outputs: list[tuple[Session, list[bytes], int]]  # with the pieces, and their size in bytes
+    outputs: list[tuple[Session, list[bytes], int]]  # (session, its output, the size in bytes)
 
 
 class HeldOutput:
@@ -36,7 +36,7 @@ class HeldOutput:
         return any(session.sees_data for session in self._engine.with_output)
 
     def hold(self, may_leave: Callable[[], bool]) -> None:
-        """Take the current batch's output that must wait. No data may change in it afterwards."""
+        """Take the output that must wait. No data may change in the rest of this batch."""
         engine = self._engine
         outputs = []
         for session in engine.take_output():

@@ -95,7 +95,7 @@ class Hooks:
         self.before_reply: OrderedHook[Job] = OrderedHook()
         self.deadlines: OrderedHook[Callable[[], int | None]] = OrderedHook()
         self.cron_jobs: list[Job] = []
-        self.stream_gate: Gate | None = None  # a check for the commands of this replica's primary
+        self.stream_gate: Gate | None = None  # checks the commands from this replica's primary
         self.on_call: OrderedHook[Callable[[Call], None]] = OrderedHook()  # see observe_calls
         self.on_connect: list[Callable[[Session], None]] = []
         self.on_disconnect: list[Callable[[Session], None]] = []
@@ -106,7 +106,8 @@ class Hooks:
         self.on_data_replaced: list[Job] = []
         # Called with the number of milliseconds for which a long command has stalled the server.
         self.on_stall: list[Callable[[int], None]] = []
-        # Called if a command of the primary fails, with the session, its name and the error.
+        # Called if a command from the primary fails, with the session, the command's name and the
+        # error.
         self.on_primary_error: Callable[[Session, str, Error], None] | None = None
         self.feeds: list[Feed] = []  # consumers of propagated commands: the AOF and the replicas
         self.flags_of: Callable[[Entry, list[bytes]], frozenset[str]] = _flags_of
@@ -114,14 +115,16 @@ class Hooks:
         # Called with the size of a large request before it runs, and with 0 after it.
         self.on_large_request: Callable[[Session, int], None] = lambda session, size_bytes: None
         self.on_input: Callable[[int], None] = lambda size_bytes: None  # called by the shell
-        # A handler calls this before it adds far more than its request holds. Raises an OOM error.
+        # A handler calls this before it stores far more bytes than its request has. It raises an
+        # OOM error if they cannot fit.
         self.require_room: Callable[[int], None] = lambda size_bytes: None
         self.require_index_room: Callable[[Iterable[list[bytes]]], None] = lambda requests: None
         self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
         self.enable_nagle: Callable[[Session], None] = lambda session: None  # set by the shell
         # Set by a shell whose disk is slow; see ``StateMachineComponent.send_now``.
         self.send_link_actions: Callable[[LinkUser], None] = lambda user: None
-        # Raises OSError. With ``everything``, settings that have their default are written too.
+        # This performs CONFIG REWRITE, and raises OSError. With ``everything``, it also writes the
+        # settings that have their default values.
         self.rewrite_config: Callable[..., None] | None = None
 
 

@@ -51,7 +51,7 @@ class Line(Protocol):
 
 
 class Host:
-    """The operating system services of a server. This base class is for one without a process.
+    """The operating system services of a server. This base class is for a server without a process.
 
     Its values are zero or empty, and most of its actions fail.
     """
@@ -72,7 +72,7 @@ class Host:
         return MemoryUse()
 
     def can_allocate(self, size_bytes: int) -> bool:
-        """Return whether the system would grant the process so much more memory."""
+        """Return whether the system would grant the process this many additional bytes."""
         return True
 
     def lua_bytes(self, measured: int) -> int:

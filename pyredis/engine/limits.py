@@ -19,7 +19,7 @@ _UNAUTHENTICATED_MAX_BYTES: Final = 17 << 10
 """The output buffer limit of an unauthenticated client."""
 SHORTAGE: Final = "OOM command not allowed, because the system grants the server no more memory."
 PICKS_MAX: Final = 1_000_000
-_ELEMENT_BYTES_MIN: Final = 6  # an empty string in a reply
+_ELEMENT_BYTES_MIN: Final = 6  # the size of an empty string in a reply
 TOO_MANY_CLIENTS: Final = b"-ERR max number of clients reached\r\n"
 """What a connection beyond ``maxclients`` receives before it is closed."""
 PROTECTED_MODE: Final = (
@@ -48,9 +48,9 @@ def put_reply(engine: Engine, session: Session, reply: Any) -> None:
 def check_output(engine: Engine, session: Session) -> None:
     """Close a client whose unsent replies exceed the limits of its class, or else count them."""
     if session.trusted:
-        return  # the primary or the AOF: replies are discarded, and every command must run
+        return  # Replies to the primary or the AOF are discarded, and every command must run.
     _enforce_output_limits(engine, session)
-    # This comes second, so that nobody is evicted to make room for replies that are discarded.
+    # This check comes second, so that no client is evicted because of replies that are discarded.
     if engine.client_memory.limit_bytes:
         engine.client_memory.update(session)
 
@@ -67,7 +67,7 @@ def _enforce_output_limits(engine: Engine, session: Session) -> None:
     if kind == "replica" and hard:
         # A partial resynchronization can send the whole backlog at once.
         hard = max(hard, engine.config.repl_backlog_size)
-    earlier_bytes = session.unsent_bytes  # what is left of earlier batches
+    earlier_bytes = session.unsent_bytes  # the unsent output of earlier batches
     held = earlier_bytes + session.held_bytes + session.output_bytes()
     if (replica := session.replica) is not None and replica.is_buffering:
         # As in Redis, the snapshot does not count: one large value would prevent every full sync.
@@ -76,7 +76,8 @@ def _enforce_output_limits(engine: Engine, session: Session) -> None:
     if not soft or held <= soft:
         session.obuf_soft_since_ms = None
     elif session.obuf_soft_since_ms is None or not earlier_bytes:
-        session.obuf_soft_since_ms = engine.monotonic_ms  # restarts if earlier output was read
+        # The timer restarts if the client has read its earlier output.
+        session.obuf_soft_since_ms = engine.monotonic_ms
     else:
         too_long = engine.monotonic_ms - session.obuf_soft_since_ms > soft_s * 1000
     if (hard and held > hard) or too_long:

@@ -30,7 +30,7 @@ class StateMachineComponent:
         self.engine = engine
         self.link_actions: list[Action] = []
         self.observers: list[Callable[[Decision], None]] = []  # called with each decision
-        # By type of action. Subclasses add the actions that are specific to their protocol.
+        # Each type of action has a handler. Subclasses add the actions of their own protocol.
         self.handlers: dict[type, Callable[[Any], None]] = {Log: self._log, Persist: self._persist}
         self.save_error = ""  # why the last ``Persist`` has failed; "" if it has succeeded
         self._due_ms: int | None = None  # the latest result of ``deadline``

@@ -203,7 +203,7 @@ class AclEnforcer:
     def readable_keys(
         self, session: Session, entry: Entry, argv: list[bytes], keys: list[bytes]
     ) -> list[bytes]:
-        """Return those of the keys found by a request (TS.MGET) that it may read."""
+        """Filter the keys that a request such as TS.MGET has found, by what its user may read."""
         if not session.restricted or session.user is None:
             return keys
         return self._user(session.user).permitted_keys(entry, argv, session.db.index, keys, READ)
@@ -276,7 +276,7 @@ class AclEnforcer:
             self._acl.users[user.name] = user
             if old is not None:
                 self._disconnect_denied_subscribers({user.name: old})
-        if DEFAULT in names:  # which decides whether a password is needed
+        if DEFAULT in names:  # The default user decides whether a password is needed.
             self._refresh()
             return
         for session in self._engine.sessions.values():

@@ -118,7 +118,7 @@ def quoted_word(word: bytes) -> bytes:
 class Vocabulary:
     """The command names and categories that ACL rules can refer to.
 
-    Listing them imports all commands, so that waits for the first rule that names one.
+    Listing them imports all commands, so the list is built only for the first rule that needs it.
     """
 
     def __init__(self, catalog: Catalog) -> None:

@@ -50,7 +50,7 @@ class UnmatchedParenthesis(RuleError):
 
 @cache
 def _hash_functions() -> tuple[Callable[[bytes], Any], Callable[[bytes, bytes], bool]]:
-    with importing():  # late, here and elsewhere, because hashlib costs half a megabyte
+    with importing():  # hashlib is imported only on first use, since it costs half a megabyte.
         from hashlib import sha256
         from hmac import compare_digest
     return sha256, compare_digest
@@ -93,8 +93,8 @@ class User:
         self.sanitize_payload = True  # RESTORE must validate payloads in depth
         self.selectors = [Selector(vocabulary, all_channels=all_channels)]
         self._unrestricted: bool | None = None  # cached; reset by every rule
-        self._tests: dict[str, list[Matcher] | None] = {}  # by command; cached likewise
-        self._line = b""  # the result of ``describe``; cached likewise
+        self._tests: dict[str, list[Matcher] | None] = {}  # a cache by command, reset by every rule
+        self._line = b""  # the cached result of ``describe``, reset by every rule
 
     def copy(self, *, all_channels: bool) -> User:
         """Return an independent copy; ``all_channels`` is the default for its new selectors."""

@@ -42,7 +42,7 @@ class AclError(Exception):
     """A failure to create, load or save users. The message is the one that Redis gives."""
 
 
-@cache  # users are never changed in place, so servers can share this one
+@cache  # Users are never changed in place, so servers can share the default user.
 def _initial_default(vocabulary: Vocabulary, *, all_channels: bool) -> User:
     user = User(DEFAULT, vocabulary, all_channels=all_channels)
     for rule in (b"+@all", b"~*", b"&*", b"on", b"nopass"):

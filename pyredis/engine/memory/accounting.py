@@ -72,9 +72,9 @@ class Totals:
     """The sums over the accounts of all databases. A full cache needs them after every write."""
 
     bytes: int = 0
-    pending_keys: int = 0  # that the initial scan has yet to visit
-    value_bytes_max: int = NO_LIMIT  # set by the evictor: a larger value can never fit
-    oversized: _Keys = field(default_factory=dict)  # the keys that got such a value
+    pending_keys: int = 0  # the number of keys that the initial scan has yet to visit
+    value_bytes_max: int = NO_LIMIT  # A larger value can never fit. The evictor sets this.
+    oversized: _Keys = field(default_factory=dict)  # the keys that got a larger value
 
 
 class MemoryAccount:
@@ -102,7 +102,8 @@ class MemoryAccount:
 
     def begin(self, db: Database) -> None:
         """Reset the total, and start the initial scan of the keys that are in ``db``."""
-        # SWAPDB moves these and the account to another database, so ``db`` itself is not kept.
+        # SWAPDB moves the dict, the packer and this account to another database, so the account
+        # keeps no reference to ``db`` itself.
         self._data = db.data
         self._packer = db.packer
         self._grow(len(db.expires) * EXPIRY_BYTES - self.bytes)
@@ -110,7 +111,8 @@ class MemoryAccount:
         self.pending = list(db.data)
         self.sizes: dict[bytes, int] = {}  # the last measured size of each mutable value
         self.dirty: set[bytes] = set()  # the keys whose mutable values must be measured again
-        self.initial_sizes: dict[bytes, int] = {}  # of the values that change during the scan
+        # These are the sizes before the scan, for the values that change during it.
+        self.initial_sizes: dict[bytes, int] = {}
         self._ks.request_memory_check()
 
     def _grow(self, size_bytes: int) -> None:
@@ -119,7 +121,7 @@ class MemoryAccount:
         self._totals.bytes += size_bytes
         self._ks.allocated(size_bytes)
 
-    # Reports of the database
+    # The database calls these methods to report its changes.
 
     def replaced(self, key: bytes, old: Value | None, new: Value) -> None:
         """Record that ``key`` was set to ``new``. ``old`` is its previous value, or None."""

@@ -1,4 +1,4 @@
-"""Whether a write may run, as far as memory is concerned.
+"""Decides whether there is enough memory for a write to run.
 
 A command has no undo, so memory is judged before an execution unit writes, and never in its middle.
 A transaction or script that has been admitted runs to its end, even beyond ``maxmemory``.
@@ -38,7 +38,8 @@ class Admission:
         self._engine = engine
         self._evictor = evictor
         self._reserve = Reserve(engine)
-        self._refused_requests: dict[Session, str] = {}  # why a running request has no room
+        # the error for each request that cannot fit
+        self._refused_requests: dict[Session, str] = {}
         evictor.on_checked = self._after_check
         engine.on_input = self._reserve.count
         engine.on_large_request = self._expect_request
@@ -57,7 +58,7 @@ class Admission:
     def out_of_memory(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
     ) -> Error | None:
-        """Refuse a denyoom command if there is no room for it.
+        """Refuse a denyoom command if there is not enough memory for it.
 
         This is a gate (``gates.py``): it returns None to let the command run.
         """
@@ -82,12 +83,12 @@ class Admission:
         self._set_gate(wanted=self._needs_gate())
 
     def _after_check(self) -> None:
-        """Follow a check of ``maxmemory``, which also runs if the reserve has asked for it."""
+        """Update the gate after a check of ``maxmemory``, and check the reserve if that is due."""
         if self._reserve.is_due:
             self._reserve.check()
         if self._needs_gate():
             self._set_gate(wanted=True)
-        # The next check must come before the open transactions outgrow the room.
+        # The next check must come before the commands queued in transactions exceed the headroom.
         if queued_bytes := self._engine.client_memory.queued_bytes:
             ks = self._engine.ks
             ks.headroom_bytes = max(0, ks.headroom_bytes - queued_bytes)
@@ -96,7 +97,8 @@ class Admission:
         evictor = self._evictor
         if evictor.unfinished or evictor.full or self._reserve.is_short:
             return True
-        return not self._fits(self._engine.client_memory.queued_bytes)  # if all do, each one does
+        # If all open transactions fit together, then each of them fits.
+        return not self._fits(self._engine.client_memory.queued_bytes)
 
     def _set_gate(self, *, wanted: bool) -> None:
         self._engine.set_gate(GateOrder.MEMORY, self.out_of_memory, wanted=wanted)
@@ -107,11 +109,13 @@ class Admission:
         return size_bytes < SMALL_BYTES or self._evictor.could_fit(size_bytes, may_pack=True)
 
     def _expect_request(self, session: Session, size_bytes: int) -> None:
-        """Decide whether a large request may write. A size of 0 says that it has ended."""
+        """Decide whether a large request may write. A size of 0 says that the request ended."""
         if not size_bytes:
             self._refused_requests.pop(session, None)
         elif self._engine.busy_error is not None:
-            return  # It gets BUSY, and the running script may hold a value that must not be packed.
+            # The request gets BUSY anyway, and the running script may hold a value that must not be
+            # packed.
+            return
         elif not self._fits(size_bytes + _queued_bytes(session)):
             self._refuse_request(session, OOM)
         elif not self._reserve.covers(size_bytes):
@@ -122,9 +126,9 @@ class Admission:
         self._set_gate(wanted=True)
 
     def _require_room(self, size_bytes: int) -> None:
-        """Raise Error if the running command stands alone, and cannot add so many bytes.
+        """Raise Error if a command outside a transaction or script cannot add ``size_bytes``.
 
-        It may overshoot the limit, like any command that was admitted.
+        The command may overshoot the limit, like any command that was admitted.
         """
         engine = self._engine
         if engine.ctx.session.trusted or size_bytes <= 0:

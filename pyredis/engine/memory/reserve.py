@@ -3,8 +3,8 @@
 An allocation that fails in the middle of a command could leave it half done, and unknown to the AOF
 and the replicas. So writes are refused while the system would not grant a *reserve*. It is large
 enough for the tables that any small write may have to double, and for the writes until the next
-check. That comes with the cron, or after ``COVERED_BYTES`` of input or growth, since fast clients
-can fill the reserve between two crons.
+check. The next check comes with the cron, or after ``COVERED_BYTES`` of input or growth, since fast
+clients can fill the reserve between two crons.
 """
 
 from typing import TYPE_CHECKING, Final
@@ -15,12 +15,12 @@ if TYPE_CHECKING:
 COVERED_BYTES: Final = 4 << 20
 
 _RESERVE_MIN_BYTES: Final = 16 << 20
-_RESERVE_SHARE: Final = 3  # The reserve also has a third of the memory that the process uses.
-_COPIES: Final = 2  # that a large write needs while it is stored and propagated
+_RESERVE_SHARE: Final = 3  # The reserve grows by a third of the memory that the process uses.
+_COPIES: Final = 2  # A large write needs this many copies while it is stored and propagated.
 
 
 class Reserve:
-    """Asks the system for the reserve. ``is_short`` is true while that is lacking."""
+    """Asks the system for the reserve. ``is_short`` is true while the system refuses it."""
 
     __slots__ = ("_engine", "_unchecked_bytes", "is_short")
 
@@ -31,7 +31,7 @@ class Reserve:
 
     @property
     def is_due(self) -> bool:
-        """Whether the last check no longer covers what has been counted since."""
+        """Whether so many bytes have been counted since the last check that another is needed."""
         return self._unchecked_bytes >= COVERED_BYTES
 
     def count(self, size_bytes: int) -> None:
@@ -41,7 +41,7 @@ class Reserve:
             self._engine.ks.request_memory_check()
 
     def check(self) -> None:
-        """Ask the system for the reserve, and log it if the answer has changed."""
+        """Ask the system for the reserve, and log a warning if the answer has changed."""
         if self._engine.ks.unit.depth > 0:
             return  # A slow script is running, whose later writes must not be refused.
         self._unchecked_bytes = 0

@@ -1,4 +1,4 @@
-"""How much room eviction could make below ``maxmemory``, computed without evicting anything."""
+"""Computes how much memory eviction could free, without evicting anything."""
 
 from typing import TYPE_CHECKING, Final
 
@@ -8,12 +8,13 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.meter import MemoryMeter
 
-_TRUSTED_MS: Final = 100  # how long a sum of evictable bytes is used again
-_KEYS_PER_TRUSTED_MS: Final = 100  # ... or longer, so that summing takes a tenth of the time
+_TRUSTED_MS: Final = 100  # A cached sum of the evictable bytes is valid for at least this time.
+# The sum is valid 1 ms longer per this many keys, so that summing takes a tenth of the time.
+_KEYS_PER_TRUSTED_MS: Final = 100
 
 
 class Room:
-    """Compares a number of bytes with the size of the keys that the policy allows to evict."""
+    """Compares a number of bytes with the size of the keys that the policy may evict."""
 
     __slots__ = ("_engine", "_evictable_bytes", "_memory", "_trusted_until_ms")
 
@@ -23,9 +24,10 @@ class Room:
         self._evictable_bytes = self._trusted_until_ms = 0
 
     def could_fit(self, growth_bytes: int, *, may_pack: bool) -> bool:
-        """Return whether eviction can make room for so many bytes. The accounting must be complete.
+        """Return whether ``growth_bytes`` would fit after eviction. Accounting must be complete.
 
-        ``may_pack`` must be false while a handler runs, since that may hold a collection.
+        ``may_pack`` must be false while a handler runs, since the handler may hold a collection
+        that packing would replace.
         """
         config = self._engine.config
         while (needed := self._memory.excess_bytes(config.maxmemory) + growth_bytes) > 0:
@@ -36,9 +38,9 @@ class Room:
         return True
 
     def can_evict(self, needed_bytes: int, *, is_full: bool = False) -> bool:
-        """Return whether the eligible keys take so many bytes. O(keys that would be evicted).
+        """Return whether the eligible keys take ``needed_bytes``. O(keys that would be evicted).
 
-        ``is_full`` says that writes are being refused, so that these keys have hardly grown.
+        ``is_full`` says that writes are being refused, so the eligible keys can hardly have grown.
         """
         engine = self._engine
         policy = engine.config.maxmemory_policy
@@ -46,7 +48,8 @@ class Room:
             return False
         if policy.startswith("allkeys"):
             return needed_bytes <= (self._memory.data_bytes() or 0) + self._memory.index_bytes
-        # A growing transaction asks again and again, so the sum goes further than it must.
+        # A growing transaction asks again and again, so the sum is taken up to twice the need and
+        # is cached.
         is_recent = engine.monotonic_ms < self._trusted_until_ms
         if not is_recent or (needed_bytes > self._evictable_bytes and not is_full):
             self._sum_volatile_keys(enough_bytes=2 * needed_bytes)

@@ -39,8 +39,9 @@ if TYPE_CHECKING:
 
 POOL_MAX: Final = 16
 _BATCH_MAX: Final = 16
-_KEYS_PER_VICTIM: Final = 2000  # A batch has one victim for so many eligible keys.
-_HIDDEN_DRAWS_MAX: Final = 200  # After so many keys of hidden slots, no other is assumed to exist.
+_KEYS_PER_VICTIM: Final = 2000  # A batch of victims gets one victim per this many eligible keys.
+# If this many random keys are all in hidden slots, all keys are assumed to be.
+_HIDDEN_DRAWS_MAX: Final = 200
 
 _BY_RANK: Final = itemgetter(0)
 
@@ -57,16 +58,16 @@ class Sampler:
         self._may_evict = policy != "noeviction"
         self._is_volatile = scope == "volatile"
         self._order = order
-        self._last_db_index = 0  # of the last victim of a random policy
+        self._last_db_index = 0  # the database of the last victim, under a random policy
         self.pool: list[tuple[int, Database, bytes]] = []  # (rank, database, key), the best first
-        self.due = 0  # the victims that are left in this batch
+        self.due = 0  # the number of victims that this batch has yet to supply
 
     def has_victim(self) -> bool:
-        """Return whether the policy allows to evict any of the keys that exist."""
+        """Return whether the policy allows the eviction of any existing key."""
         return self._may_evict and any(map(self._eligible_keys, self._ks.dbs_in_use))
 
     def is_eligible(self, db: Database, key: bytes) -> bool:
-        """Return whether a key exists, and the policy allows to evict it."""
+        """Return whether a key exists, and the policy allows its eviction."""
         is_hidden = self._ks.hidden_slots and self._ks.in_hidden_slot(key)
         return self._may_evict and key in self._eligible_keys(db) and not is_hidden
 
@@ -75,12 +76,13 @@ class Sampler:
 
         ``samples`` keys are drawn from each database.
         """
-        while self._may_evict:  # a second round is needed if all candidates were outdated
+        while self._may_evict:  # A second round is needed if all candidates were outdated.
             while self.due and self.pool:
-                rank, db, key = self.pool.pop(0)  # It may have been deleted or used since its draw.
+                # The candidate may have been deleted or used since it was drawn.
+                rank, db, key = self.pool.pop(0)
                 if self.is_eligible(db, key) and self._ranking(db)(key) <= rank:
                     self.due -= 1
-                    return db, key  # It still exists, and no use has raised its rank.
+                    return db, key  # The key still exists, and no use has raised its rank.
             dbs = [db for db in self._ks.dbs_in_use if db.data and self._eligible_keys(db)]
             if not dbs:
                 return None
@@ -92,7 +94,7 @@ class Sampler:
         return None
 
     def _fill_pool(self, dbs: list[Database], samples: int) -> None:
-        """Begin a batch: draw new candidates from each database, and keep the best."""
+        """Begin a batch of victims: draw candidates from each database, and keep the best."""
         if not self.due:
             eligible = sum(map(len, map(self._eligible_keys, dbs)))
             self.due = max(1, min(eligible // _KEYS_PER_VICTIM, _BATCH_MAX))
@@ -119,7 +121,7 @@ class Sampler:
         return keys or ks.visible(index.draw(ks.rng, _HIDDEN_DRAWS_MAX))[:count]
 
     def _eligible_keys(self, db: Database) -> dict[bytes, Any]:
-        """Return the table of the keys that the policy allows to evict from a database."""
+        """Return the table of a database's keys that the policy may evict."""
         return db.expires if self._is_volatile else db.data
 
     def _ranking(self, db: Database) -> Callable[[bytes], int]:

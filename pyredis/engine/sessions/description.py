@@ -21,7 +21,7 @@ def flags(session: Session) -> str:
     """Return the letters of the ``flags`` field."""
     tracker = session.tracker
     kind = session.kind
-    is_export = kind == "replica" and session.peer_gate is not None  # of a slot migration
+    is_export = kind == "replica" and session.peer_gate is not None  # Slots are being migrated.
     is_import = kind == "master" and not session.from_primary
     letters = (
         "O" if session.monitor else "",

@@ -18,7 +18,7 @@ from pyredis.protocol.resp import NO_REPLY, Pushes, PushReply, Replies, encode
 Deliver = Callable[[Session, bytes], None]
 
 _ENTRY_BYTES: Final = 400  # approximate overhead per subscription, excluding its name
-_MATCHER_BYTES: Final = 200  # the same for a compiled pattern, which has a copy of the name
+_MATCHER_BYTES: Final = 200  # the overhead of a compiled pattern, which has a copy of the name
 
 
 class PubSub:

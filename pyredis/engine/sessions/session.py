@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pyredis.protocol.specs.registry import Entry
 
 REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIP = range(4)
-_LIST_BYTES: Final = 56  # of ``out`` without its items
+_LIST_BYTES: Final = 56  # the size of the list ``out`` without its items
 _QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wait queue
 _REPLY_BUFFER_BYTES: Final = 16 * 1024  # the buffer that Redis reserves for a client's replies
 
@@ -204,7 +204,9 @@ class Session:
         self.lib_ver = b""
         self.user: bytes | None = b"default"  # None means no ACL restrictions
         self.authenticated = True
-        self.trusted = False  # the primary or the AOF loader: its commands were already accepted
+        # A trusted session replays commands that were already accepted: it is the primary or the
+        # AOF loader.
+        self.trusted = False
         self.restricted: Gate | None = None  # the ACL check of a user with limited permissions
         self.peer_gate: Gate | None = None  # confines another node to its protocol's commands
         self.resp3 = False
@@ -213,8 +215,8 @@ class Session:
         self.has_input = False  # the reader holds bytes of an unfinished request
         self.is_preempted = False  # its time slice is used up, so its input has to wait
         self.out: list[bytes] = []
-        self.queued = False  # already among the engine's sessions with output
-        self.measured_bytes = 0  # what output_bytes() has counted of out
+        self.queued = False  # The session is already in ``Engine.with_output``.
+        self.measured_bytes = 0  # the bytes of ``out`` that ``output_bytes`` has counted so far
         self.measured_pieces = 0
         self.unsent_bytes = 0  # output that the socket has not accepted yet
         self.unsent_pieces = 0
@@ -223,7 +225,7 @@ class Session:
         self.obuf_soft_since_ms: int | None = None
         self.closing: Literal["", "reply", "now"] = ""  # "reply": once the output is sent
         self.gates: tuple[Gate, ...] = ()
-        self.is_special = False  # it is in a mode that needs the general path: see gates.py
+        self.is_special = False  # Its mode needs the general path; see ``gates.py``.
         self.reply_mode = REPLY_ON
         self.follows_redirects = False  # CLIENT CAPA redirect
         self.is_import_source = False
@@ -235,11 +237,11 @@ class Session:
         self.monitor = False
         self.tracker: Tracker | None = None  # its CLIENT TRACKING options
         self.multi: list[tuple[Entry, list[bytes]]] | None = None
-        self.multi_sizes = _EMPTY_QUEUE  # of the queued commands that have been measured
+        self.multi_sizes = _EMPTY_QUEUE  # the size of the queued commands measured so far
         # Why EXEC will fail: a watched key has changed ("cas"), or a command was rejected.
         self.dirty_exec: Literal["", "cas", "error"] = ""
         self.watching: dict[tuple[Database, bytes], bool] = {}
-        # Each subscription has the user who made it, since a client can log in as another later.
+        # Each subscription records the user who made it, since a client can change its user later.
         self.channels: dict[bytes, bytes | None] = {}
         self.patterns: dict[bytes, bytes | None] = {}
         self.shard_channels: dict[bytes, bytes | None] = {}
@@ -312,7 +314,7 @@ class Session:
         """
         total = self.lasting_bytes() + self.reader.memory_bytes(OBJECT_BYTES) + self.held_bytes
         if self.out:
-            # Redis puts short replies in a buffer that exists already, so they evict nobody.
+            # Redis puts short replies in a buffer that exists already, so they evict no client.
             ready_bytes = self.output_bytes() + OBJECT_BYTES * len(self.out)
             total += max(0, ready_bytes - _REPLY_BUFFER_BYTES)
         if self.unsent_bytes:
@@ -346,7 +348,7 @@ class Session:
 
     @property
     def kind(self) -> Literal["normal", "replica", "pubsub", "master"]:
-        """The client type. It is "master" for the link to our primary, or to a source of slots."""
+        """The client type. It is "master" for the link to the primary, or to a source of slots."""
         if self.replica is not None and self.replica.attached:
             return "replica"
         if self.trusted and self.peer_gate is None:
@@ -357,8 +359,8 @@ class Session:
 
     @property
     def is_node(self) -> bool:
-        """Whether the client is a replica, a node of our Raft group or cluster, or a Sentinel."""
-        # Only its name sets a Sentinel apart. Redis and Valkey use the same prefix as we do.
+        """Whether the client is a replica, a node of this Raft group or cluster, or a Sentinel."""
+        # Only its name sets a Sentinel apart. Redis and Valkey use the same prefix as pyredis.
         is_sentinel = self.name.startswith(b"sentinel-")
         return is_sentinel or self.replica is not None or self.peer_gate is not None
 

@@ -71,7 +71,7 @@ class Tracker:
 
     mode: Mode = "all"
     redirect: int = 0
-    noloop: bool = False  # do not notify it of its own writes
+    noloop: bool = False  # The client is not notified of its own writes.
     caching: bool = False  # CLIENT CACHING applies to the next command
     broken: bool = False  # the client to redirect to was found to be gone
     prefixes: Prefixes = field(default_factory=Prefixes)
@@ -127,16 +127,17 @@ class Tracking:
         self._deliver = deliver
         self._rng = rng
         self.clients: dict[Session, None] = {}
-        self._stopped: dict[Session, None] = {}  # turned tracking off, but may still have entries
+        # These clients have turned tracking off, but the table may still have entries for them.
+        self._stopped: dict[Session, None] = {}
         self.prefixes: dict[bytes, Prefix] = {}
         # The keys not yet assigned to prefixes, each with the client that modified it last.
         self.modified: dict[bytes, Session | None] = {}
         self.keys_max = 0  # no limit
         self.may_read: Callable[[Session, bytes], bool] = lambda session, key: True
-        self._layers: list[Prefixes] = []  # each prefix is in one of them
+        self._layers: list[Prefixes] = []  # Each prefix is in one of the layers.
         self._changed: dict[bytes, None] = {}  # the prefixes with changed keys
         self._eviction_attempts = 0  # consecutive eviction attempts that did not reach the limit
-        self.keys: dict[bytes, dict[int, None]] = {}  # the keyspace refers to it, too
+        self.keys: dict[bytes, dict[int, None]] = {}  # ``Keyspace.tracked`` is the same dict.
         self._forget_all()
 
     def _forget_all(self) -> None:
