@@ -84,7 +84,7 @@ def _valkey_line(line: str) -> str:
 
 
 def _pause_fields(engine: Engine) -> Iterator[str]:
-    """Yield the lines that describe the strictest pause, and among equal ones the longest."""
+    """Yield the lines that describe the strictest pause. The longest pause wins a tie."""
     pauses = engine.pause.reasons
     name = actions = "none"
     left_ms = 0

@@ -52,8 +52,8 @@ Text = Iterable[str]
 """The lines of a section, in pieces. One f-string for many fields is the cheapest way to format."""
 
 _LRU_CLOCK_MAX: Final = (1 << 24) - 1
-_ACTIVE_MS: Final = 512  # a client counts as active for so long after its input
-_BIT: Final = ("0", "1")  # by truth value
+_ACTIVE_MS: Final = 512  # A client counts as active for this time after its last input.
+_BIT: Final = ("0", "1")  # the texts for False and True
 _UNITS: Final = "KMGTP"
 _UNSAFE: Final = str.maketrans("#:\n\r", "____")
 
@@ -128,7 +128,7 @@ def _server(node: Node) -> Text:
 
 def _clients(node: Node) -> Text:
     engine = node.engine
-    kinds = []  # of the clients that may be replicas or subscribers
+    kinds = []  # the types of the clients that may be replicas or subscribers
     input_max = output_max = active = 0
     running = engine.running
     recent_ms = engine.monotonic_ms - _ACTIVE_MS
@@ -684,7 +684,8 @@ _ORDER: Final = (
 ).split()
 _GROUPS: Final = ("default", "all", "everything", "module_list")
 _DEFAULT: Final = frozenset(("default",))
-_NON_DEFAULT: Final = frozenset(("commandstats", "latencystats"))  # are printed only if asked for
+# These sections are printed only if a client asks for them.
+_NON_DEFAULT: Final = frozenset(("commandstats", "latencystats"))
 
 
 COMMON_SECTIONS: Final = {

@@ -54,7 +54,8 @@ def _length_histograms(db: Database) -> Histograms:
         else:
             by_class[type(value)].append(value)
     histograms[_LENGTHS[b"string"]] += Counter(dict(enumerate(strings)))  # drops the empty bins
-    for kind, values in by_class.items():  # so that the loops over the values run in C
+    # Grouping by class lets the loops over the values run in C.
+    for kind, values in by_class.items():
         record = BY_CLASS[kind]
         if record.name in _LENGTHS:
             for size, count in Counter(map(record.length, values)).items():
@@ -74,7 +75,7 @@ def _memory_histograms(db: Database) -> Histograms:
 
 
 def _lower_bound(bits: int) -> str:
-    """Return the smallest number with so many bits, with a unit: 0, 1, 2, 4 ... 512, 1K, 2K."""
+    """Return the smallest number with this many bits, with a unit: 0, 1, 2, 4 ... 512, 1K, 2K."""
     if not bits:
         return "0"
     unit, exponent = divmod(bits - 1, 10)

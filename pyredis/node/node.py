@@ -52,7 +52,7 @@ class Node:
         self.enforcer = AclEnforcer(engine, self.acl)
         self.shutdown = Shutdown(self)
         self.metrics = Metrics(self)
-        self.sections: Mapping[str, Section] = COMMON_SECTIONS  # of INFO
+        self.sections: Mapping[str, Section] = COMMON_SECTIONS  # the sections of INFO
         self.link_users: list[LinkUser] = []  # the components with links to other nodes
         engine.ctx = NodeContext(engine, self)
 
@@ -106,7 +106,7 @@ class Node:
         """Persist pending writes before their replies are sent in the middle of a batch."""
 
     def delays_shutdown(self) -> bool:
-        """Return whether a shutdown should wait because other nodes still need this one's data."""
+        """Return whether a shutdown should wait because other nodes still need this node's data."""
         return False
 
     def begin_shutdown(self) -> None:
@@ -170,7 +170,7 @@ class DataNode(Node):
         primary = self.replication.primary
         self.memory.reporters += [
             lambda: self.scripting.scripts_bytes + self.scripting.functions_bytes,
-            # What the backlog holds beyond its size, for slow replicas, is in `not_counted`.
+            # Bytes that the backlog keeps beyond its size, for slow replicas, are in `not_counted`.
             lambda: min(backlog_bytes(primary), self.engine.config.repl_backlog_size),
         ]
         self.memory.not_counted += [
@@ -224,8 +224,8 @@ class DataNode(Node):
     def start_due_child(self) -> None:
         """Start a background save or an AOF rewrite if one is due.
 
-        Only one runs at a time, so the order matters. It is that of Redis: a scheduled AOF rewrite,
-        a save point, an automatic AOF rewrite, a scheduled save.
+        Only one runs at a time, so the order matters. Redis has the same order: a scheduled AOF
+        rewrite, a save point, an automatic AOF rewrite, a scheduled save.
         """
         if self.engine.loading or self.saver.disk is None or self.child.purpose:
             return

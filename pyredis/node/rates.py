@@ -54,8 +54,8 @@ class Metrics:
         self.commands = Rate()
         self.input_bytes = Rate()
         self.output_bytes = Rate()
-        self.input_stream = Rate()  # what comes from our primary, a part of input_bytes
-        self.output_stream = Rate()  # what goes to replicas, a part of output_bytes
+        self.input_stream = Rate()  # the part of input_bytes that comes from the primary
+        self.output_stream = Rate()  # the part of output_bytes that goes to replicas
         self.cycles = Rate()
         self.cycle_ns = Rate()
         self.commands_per_cycle_max = 0

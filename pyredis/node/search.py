@@ -39,7 +39,7 @@ class Search:
         return self._catalog
 
     def _require_room(self, requests: Iterable[Sequence[bytes]]) -> None:
-        """Raise Error if ``maxmemory`` leaves the indexes no room for these writes.
+        """Raise Error if the index entries for these writes cannot fit into ``maxmemory``.
 
         The index of a text can take ten times as much memory as the text itself.
         """

@@ -46,7 +46,7 @@ class Shutdown:
         self._node = node
         self._engine = node.engine
         self.options = ShutdownOptions()
-        self.end_ms: int | None = None  # until when replicas are waited for
+        self.end_ms: int | None = None  # the time at which the wait for replicas ends
         self._deferred: ShutdownOptions | None = None  # deferred to the next cron run
         self._engine.cron_jobs.append(self._cron)
 
