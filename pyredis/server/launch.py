@@ -155,7 +155,9 @@ def serve(
         log("notice", "Configuration loaded")
     if config.daemonize and supervisor.kind == "no":
         if config.set_proc_title:
-            linux.set_title(PROGRAM)  # The parent stays for a while, and so would its passwords.
+            # The parent process stays for a while, and its title would show any password among its
+            # arguments.
+            linux.set_title(PROGRAM)
         supervisor.daemonize()
     log.role = program.letter(config)
     process.prepare(config, log)

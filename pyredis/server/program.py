@@ -39,7 +39,7 @@ class Program:
     """The components that every server process has. ``run`` serves until shutdown."""
 
     kind: ClassVar[type[NodeKind[Node]]]
-    product: ClassVar[str] = "Redis"  # what the log calls it
+    product: ClassVar[str] = "Redis"  # the name of this kind of server in the log
     starting_letter: ClassVar[str] = "C"  # the role letter in log lines during startup
 
     def __init__(

@@ -78,7 +78,7 @@ class _File:
     def synced(self, data: bytes) -> None:
         """Complete a sync that started when the file contained ``data``."""
         if not self.is_truncated and len(data) < len(self.durable):
-            return  # a sync that began later has ended before
+            return  # A sync that began later has already ended.
         self.durable = data
         self.intact = len(data) if self.data.startswith(data) else min(self.intact, len(data))
 

@@ -77,7 +77,7 @@ class Driver:
         self.clock_ns = clock_ns
         self.behind: dict[Link, None] = {}  # the links that probably have more input
         self.resolver = Resolver(loop)
-        self.late_answers: dict[str, tuple[str, ...]] = {}  # by name; see ``link.py``
+        self.late_answers: dict[str, tuple[str, ...]] = {}  # DNS answers by name; see ``link.py``
         self._links: dict[int, Link] = {}
         self._poller = Poller(loop, request_batch)
         self._watched: dict[int, Link] = {}  # by descriptor
@@ -93,7 +93,7 @@ class Driver:
             self.loop.add_reader(listener.sock.fileno(), self._accept, listener)
 
     def _accept(self, listener: Listener) -> None:
-        for _ in range(ACCEPTS_MAX):  # the rest waits for the loop's next turn
+        for _ in range(ACCEPTS_MAX):  # Further connections wait for the loop's next turn.
             try:
                 sock, _ = listener.sock.accept()
             except BlockingIOError, InterruptedError:

@@ -70,10 +70,10 @@ class Link:
         self._unsent: deque[bytes | memoryview] = deque()
         self._waits_for_writable = False
         self._is_connected = False
-        self._is_open = False  # connected, and with TLS the handshake is over
+        self._is_open = False  # The link is connected, and any TLS handshake is over.
         self._is_lost = False
         self._is_write_closed = False  # nothing can be sent any more
-        self._is_held = False  # nothing is read
+        self._is_held = False  # The state machine has paused reading.
 
     # Opening
 
@@ -316,7 +316,7 @@ class TLSLink(Link):
             self._push()
             return
         except ssl.SSLError as error:
-            self._push()  # the alert that gives the other side the reason
+            self._push()  # This sends the TLS alert, which tells the peer the reason.
             self.report_lost(_tls_reason(error))
             return
         self._push()
@@ -349,7 +349,7 @@ class TLSLink(Link):
         self._push()
         if pieces:
             super()._received(b"".join(pieces))
-        if failure:  # The records before a damaged one are still valid.
+        if failure:  # The TLS records before a damaged record are still valid.
             self.report_lost(failure)
 
     def send(self, data: bytes) -> None:

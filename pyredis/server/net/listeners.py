@@ -35,7 +35,7 @@ class Listener:
 
     sock: socket.socket
     tls: bool = False
-    path: str = ""  # of a Unix socket
+    path: str = ""  # the path of a Unix socket; empty for TCP
 
 
 def _bind(host: str, port: int, backlog: int, mark: int) -> socket.socket:

@@ -29,7 +29,7 @@ class BatchScheduler:
         self._loop = loop
         self._run_batch = run_batch
         self._overdue_s = -inf  # the loop's time by which the scheduled batch should have begun
-        self._next_number = 0  # of the batch that begins next
+        self._next_number = 0  # the number of the batch that begins next
 
     def request(self) -> None:
         """Schedule a batch, unless one is scheduled."""

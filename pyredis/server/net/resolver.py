@@ -24,7 +24,8 @@ class Resolver:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._waiting: dict[str, list[OnAnswer]] = {}  # by name, running or queued
+        # the callbacks of each running or queued name
+        self._waiting: dict[str, list[OnAnswer]] = {}
         self._queue: deque[str] = deque()
 
     def look_up(self, name: str, on_answer: OnAnswer) -> None:

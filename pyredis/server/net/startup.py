@@ -68,7 +68,9 @@ def load_data(
         engine.jobs.end(1)
         server.wake()
 
-    begin()  # not in a later turn of the loop, before which clients would find an empty server
+    # Loading begins at once. If it began in a later turn of the loop, clients would find an empty
+    # server until then.
+    begin()
 
 
 def _log_failure(log: LogFn, error: Exception, *, hides_data: bool) -> None:

@@ -159,11 +159,13 @@ def _restrict(context: ssl.SSLContext, config: Config) -> None:
     context.minimum_version = min(versions)
     context.maximum_version = max(versions)
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # a range cannot have gaps
+        # A range of TLS versions cannot have gaps, so those need the deprecated options.
+        warnings.simplefilter("ignore", DeprecationWarning)
         for word, (_, left_out) in _VERSIONS.items():
             if word not in wanted:
                 context.options |= left_out
-    context.set_ciphers(config.tls_ciphers or "DEFAULT")  # OpenSSL's choice, not Python's
+    # "DEFAULT" selects OpenSSL's default ciphers instead of Python's.
+    context.set_ciphers(config.tls_ciphers or "DEFAULT")
     if config.tls_ciphersuites:
         set_ciphersuites = getattr(context, "set_ciphersuites", None)  # since Python 3.15
         if set_ciphersuites is None:

@@ -228,7 +228,7 @@ class _Reporter:
         self._keys = 0
         self._cow_bytes = 0  # the memory that has been copied on write
         self._peak_bytes = 0
-        self._sum_bytes = 0  # of all measurements, for their average
+        self._sum_bytes = 0  # the sum of all measurements, for their average
         self._measurements = 0
         self._next_measurement_s = 0.0
 

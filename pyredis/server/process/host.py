@@ -99,7 +99,7 @@ class ProcessHost(Host):
         return MemoryUse(*usage.memory_bytes())
 
     def can_allocate(self, size_bytes: int) -> bool:
-        """Return whether the system would grant the process so much more memory."""
+        """Return whether the system would grant the process this many additional bytes."""
         return shortage.can_allocate(size_bytes)
 
     def cpu(self) -> CpuUse:

@@ -72,7 +72,7 @@ class DataLocks(Claims):
             config.dbfilename = own
             self._note_choice(own, shared, log)
             if self._exists(shared) and not self._exists(own) and not self.take_snapshot():
-                self._copy(shared, own)  # It begins with the data that Redis would load.
+                self._copy(shared, own)  # The server begins with the data that Redis would load.
         shared = config.appenddirname
         own = f"{shared}-{self._port}"
         if self._has_chosen(own) or (config.appendonly and self._is_of_neighbor(self._aof_lock)):

@@ -40,7 +40,7 @@ class Log:
         self.role = "M"
         self.format: LogFormat = "legacy"
         self.timestamp_format: TimestampFormat = "legacy"
-        self.on_warning: Callable[[str], None] | None = None  # is called whatever the level
+        self.on_warning: Callable[[str], None] | None = None  # It is called at any log level.
         self._syslog: Callable[[LogLevel, str], None] | None = None
 
     def open_syslog(self, ident: str, facility: str) -> None:

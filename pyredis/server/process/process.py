@@ -131,7 +131,7 @@ class Supervisor:
         self.notify("STATUS=Ready to accept connections\n")
         self.notify("READY=1\n")
         if self.kind == "upstart":
-            processes.suspend_self()  # upstart takes this as readiness, and resumes us
+            processes.suspend_self()  # upstart takes this as readiness, and resumes the process.
 
     def notify(self, state: str) -> None:
         """Send a state to systemd's ``NOTIFY_SOCKET``, if supervised by it. Errors are ignored."""
