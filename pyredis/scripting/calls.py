@@ -64,7 +64,7 @@ class Calls:
     def inline_call(self, name: bytes, entry: Entry) -> Callable[..., Any]:  # noqa: C901
         """Return the function of an ordinary command, which is propagated as ``name``.
 
-        It is a closure, because those variables are the fastest to look up.
+        It is a closure, because a closure's variables are the fastest to look up.
         """
         scripting = self._scripting
         session = self._session
@@ -258,7 +258,7 @@ class _Results:
     def _short_list(self, items: list[Any]) -> tuple[Any, ...] | None:
         """Return plain values as multiple values, which is much faster than building a table here.
 
-        Return None if there are too many, if one needs a conversion, or if memory is short.
+        Return None if there are too many, if a value needs a conversion, or if memory is short.
         """
         if len(items) > _SHORT:
             return None

@@ -141,7 +141,7 @@ def _for_either(reply: object) -> bytes | dict[bytes, bytes]:
 
 
 class _KeyTable(dict[Any, Any]):
-    """A table that is the key of another one. As in Lua, its identity is what counts."""
+    """A table that is a key in another table. As in Lua, its identity is what counts."""
 
     __hash__ = object.__hash__  # type: ignore[assignment]
 

@@ -206,7 +206,7 @@ class Scripting:
         return script
 
     def _evict_scripts(self, for_scripts: int = 1) -> None:
-        """Make room for so many scripts, by evicting the least recently used ones."""
+        """Evict the least recently used scripts, until this many new scripts fit."""
         while len(self._evictable) > _CACHED_MAX - for_scripts:
             oldest = next(iter(self._evictable))
             del self._evictable[oldest]
@@ -509,7 +509,8 @@ class Scripting:
         self._loading = library
         self.kill_error = b""
         self._last_tick_ns = self.engine.clock_ns()
-        # A library from a file or from a primary has been accepted already, however slow we are.
+        # A library from a file or from a primary has already been accepted, so it must load however
+        # slow this server is.
         client = self.engine.running
         is_new = client is not None and not client.trusted
         self.deadline_ns = self._last_tick_ns + _LOAD_LIMIT_NS if is_new else _NEVER

@@ -77,7 +77,7 @@ class ScriptRun:
         self.first_key = first_key  # declared or accessed; determines the hash slot
         self.read_only = read_only
         self.started_ns = started_ns
-        self.replicate = REPLICATE_ALL  # what redis.set_repl chose
+        self.replicate = REPLICATE_ALL  # the feeds that redis.set_repl has chosen
         self.wrote = False  # a write command ran: the script cannot be killed any more
         self.errors: list[bool] = []  # for each error in the reply, whether already counted
 
