@@ -8,7 +8,7 @@ from pyredis.base.starting import load
 from pyredis.base.system.shortage import can_allocate
 from pyredis.protocol.resp import Error
 
-_IMPORT_BYTES: Final = 100 << 20  # of address space, with a margin
+_IMPORT_BYTES: Final = 100 << 20  # the address space that the import needs, with a margin
 
 
 def load_numpy() -> Any:

@@ -52,7 +52,7 @@ class _Filters:
     """The filters of one request."""
 
     skips_me: bool
-    ids: set[int] | None = None  # those after ID, whose sessions are found without a search
+    ids: set[int] | None = None  # The filter ID names these clients, so they need no search.
     tests: dict[bytes, Test] = field(default_factory=dict)  # by the filter's name, such as NOT-DB
 
 

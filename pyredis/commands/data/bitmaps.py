@@ -459,7 +459,7 @@ class _Step:
     """One operation of BITFIELD (GET, SET or INCRBY) on an integer inside a string."""
 
     operation: bytes
-    minimum: int  # of the field's type; negative if it is signed
+    minimum: int  # the lowest value of the field's type; negative if the type is signed
     mask: int  # as many ones as the field has bits
     first: int  # the positions of the field's first and last bit
     last: int
