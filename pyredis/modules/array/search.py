@@ -16,7 +16,8 @@ _REGEX_BYTES_MAX: Final = 2048
 _STEP_BYTES: Final = 64
 _BASE_STEPS: Final = 200_000
 _PASSES: Final = 64  # over the whole array, in addition to the base
-_STATES_PER_STEP: Final = 16  # of a regular expression, or bytes of a glob pattern
+# One step covers this many states of a regular expression, or bytes of a glob pattern.
+_STATES_PER_STEP: Final = 16
 
 
 def positive_limit(word: bytes) -> int:

@@ -41,7 +41,7 @@ _FROM_PRIVATE: Final = {private: surrogate for surrogate, private in _TO_PRIVATE
 
 _SEPARATORS: Final = re.escape(" \t" + string.punctuation.replace("_", "").replace("\\", ""))
 _PLAIN_WORD: Final = re.compile(f"[^{_SEPARATORS}]+")
-_SHORT_LENGTH_MAX: Final = 4096  # of a text that is split without a pause
+_SHORT_LENGTH_MAX: Final = 4096  # A text up to this length is split without a pause.
 # A part of a word, and the separators after it. Both are bounded, so that no match takes long.
 _FRAGMENT: Final = re.compile(
     rf"((?:[^\\{_SEPARATORS}]{{1,64}}+|\\.?+){{0,64}})([{_SEPARATORS}]{{0,4096}})", re.DOTALL

@@ -22,7 +22,7 @@ type Content = Mapping[bytes, bytes] | Document
 type Value = bytes | Json
 """The value of a hash field, or a part of a JSON document."""
 
-_QUOTED_BYTES_MAX: Final = 100  # of a value in an error message
+_QUOTED_BYTES_MAX: Final = 100  # An error message quotes at most this much of a value.
 
 
 class Missing(Enum):

@@ -52,7 +52,7 @@ _CONVERTERS: Final = {
 _MARSHAL_VERSION: Final = 2  # later ones encode equal values differently if they are shared
 _FIELD_BYTES: Final = 1000
 _ENTRY_BYTES: Final = 280
-_SLOT_BYTES: Final = 70  # of a document in ``ids``, ``sort_values`` or ``missing``
+_SLOT_BYTES: Final = 70  # the size of a document's entry in ``ids``, ``sort_values`` or ``missing``
 
 
 class Entry(NamedTuple):

@@ -30,7 +30,7 @@ def decode(data: bytes, size_bits: int, count: int, time_ms: int, word: int) -> 
     words = array("Q", [word])
     at = 0  # the position in ``data``, in bits
     interval = 0
-    length = shift = 0  # of the last block
+    length = shift = 0  # the length and shift of the last block
     while len(times) < count:
         bits = int.from_bytes(data[at >> 3 : (at >> 3) + _SAMPLE_BYTES_MAX], "little") >> (at & 7)
         if not bits & 0xFFFF and interval > 0 and time_ms + 64 * interval <= TIME_MAX:

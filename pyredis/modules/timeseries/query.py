@@ -48,7 +48,7 @@ class _Bucketing(NamedTuple):
     """How AGGREGATION divides time, and which timestamp it reports for a bucket."""
 
     buckets: Buckets
-    offset_ms: int  # of the reported timestamp from the start of its bucket
+    offset_ms: int  # the distance of the reported timestamp from the start of its bucket
 
     def timestamp(self, start_ms: int) -> int:
         """Return the timestamp to report for the bucket that begins at ``start_ms``."""

@@ -239,7 +239,8 @@ def _nearest(graph: Graph, query: Vector, rows: Array, count: int) -> list[tuple
     # Sorting the bare numbers takes a fraction of the time of a stable sort of their positions.
     near = np.flatnonzero(distances <= np.sort(distances)[:count].max(initial=0))
     uids = np.frombuffer(graph.vectors.ids, "u8")[rows[near]]
-    order = np.lexsort((uids, distances[near]))[:count]  # of equals, the oldest first
+    # Among equally distant elements, the oldest comes first.
+    order = np.lexsort((uids, distances[near]))[:count]
     nodes = map(graph.nodes.__getitem__, uids[order].tolist())
     return list(zip(nodes, distances[near[order]].tolist(), strict=True))
 

@@ -31,7 +31,7 @@ class _Numpy:
 
 
 np: Final = _Numpy()
-type Array = Any  # of numpy
+type Array = Any  # a numpy array
 
 
 def singles(numbers: Iterable[float]) -> array[float]:
@@ -178,7 +178,8 @@ class _Floats(Quantization):
             # numpy may reorder additions, but must subtract from left to right.
             return np.subtract.reduce(matrix * wanted, axis=1, initial=0)
 
-        wanted = np.frombuffer(query.data, "<f4").astype("f8")  # which makes each product exact
+        # Double precision makes each product exact.
+        wanted = np.frombuffer(query.data, "<f4").astype("f8")
         return 1 + vectors.by_blocks(negated_dots, rows, "<f4")
 
 

@@ -21,7 +21,7 @@ from pyredis.modules.search.aggregation.values import (
 )
 from pyredis.protocol.resp import Error
 
-_PIECES_MAX: Final = 1024  # of ``split``, as in Redis
+_PIECES_MAX: Final = 1024  # As in Redis, ``split`` returns at most this many pieces.
 _INT_LIMIT: Final = 1 << 31
 _ARGUMENTS_MAX: Final = 1024
 FORMATTED_BYTES_MAX: Final = 2 << 20

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 _ARGUMENT_BYTES: Final = 250  # the most that is made of a word of the request, apart from its text
-_NODE_BYTES: Final = 250  # of an expression
+_NODE_BYTES: Final = 250  # the size of one node of an expression
 _PIPELINE_BYTES: Final = 4000
 
 

@@ -260,7 +260,8 @@ def _reducer(function: bytes, arguments: Arguments, rng: Rng) -> Reducer:
             if not 0 <= share <= 1:
                 raise Error("Percentage must be between 0.0 and 1.0")
             if arguments:
-                arguments.integer("<resolution>", 1, _SAMPLE_MAX)  # of Redis' estimate
+                # Only Redis' estimate uses the resolution.
+                arguments.integer("<resolution>", 1, _SAMPLE_MAX)
             return Reducer(partial(_Quantile, name, share), (name,))
         case b"RANDOM_SAMPLE":
             name = _property(arguments, function)

@@ -45,7 +45,7 @@ Rows = Iterator[Row]
 
 
 class _Group(NamedTuple):
-    values: Sequence[Value]  # of the properties of GROUPBY
+    values: Sequence[Value]  # the values of the properties that GROUPBY names
     states: list[State]  # one for each reducer
 
 

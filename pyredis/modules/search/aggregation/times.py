@@ -17,7 +17,7 @@ DEFAULT_FORMAT: Final = b"%FT%TZ"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND: Final = timedelta(seconds=1)
 _FORMAT_BYTES_MAX: Final = 128
-_TIME_BYTES_MAX: Final = 4096  # of a text, that ``parsetime`` looks at
+_TIME_BYTES_MAX: Final = 4096  # ``parsetime`` looks at no more of a text than this.
 _DIRECTIVE: Final = re.compile("%(.)", re.DOTALL)
 _PORTABLE: Final = frozenset("aAbBGIjpuUVwWyz%")
 _ABBREVIATIONS: Final = {

@@ -57,7 +57,7 @@ class VectorIndex:
         self._float = np.dtype("f8" if field.component_type is ComponentType.FLOAT64 else "f4")
         self._matrix: Array = np.empty((0, field.dimensions), self._float)
         self._squared_lengths: Array = np.empty(0, self._float)
-        self._documents: list[int] = []  # of each row that is in use
+        self._documents: list[int] = []  # the document of each row that is in use
         self._rows_by_document: dict[int, set[int]] = {}
 
     def __len__(self) -> int:

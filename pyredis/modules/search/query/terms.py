@@ -37,7 +37,8 @@ from pyredis.modules.search.schema import StringField, TagField, TextField
 from pyredis.protocol.resp import Error
 
 WILDCARD_LENGTH_MAX: Final = 4096
-_COMPARISONS_MAX: Final = 100_000_000  # of characters, for one wildcard and one term
+# Matching one wildcard against one term may compare this many characters.
+_COMPARISONS_MAX: Final = 100_000_000
 _ADJACENT: Final = Proximity(slop=0, is_in_order=True)
 _WILDCARD_PART: Final = re.compile(r"\\.|.", re.DOTALL)
 
