@@ -1,7 +1,6 @@
 """What an application needs around its functions: URLs, binding, scopes, methods and traces."""
 
 import asyncio
-import contextvars
 import dataclasses
 import datetime
 import enum
@@ -177,7 +176,7 @@ def test_each_tenant_has_its_own_tags_queue_and_clear(manual, stored):
 
 
 def test_a_missing_tenant_names_the_scope(manual):
-    cache, _ = manual(scope=contextvars.ContextVar("tenant").get)
+    cache, _ = manual(scope=ContextVar("tenant").get)
     with pytest.raises(LookupError, match="scope= found no tenant"):
         cache.get("k")
 
