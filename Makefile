@@ -144,7 +144,7 @@ dist: $(VENV)/.release  ## build the sdist and the wheel, in dist, and check the
 	$(BIN)/python -m compat.release.dist
 
 # Without BENCH, the main benchmark runs. bench/README.md describes these others.
-BENCHMARKS := features cpu paths instructions container
+BENCHMARKS := features cpu paths caching instructions container
 bench: $(VENV)/.bench  ## measure speed compared with redis-server; another benchmark: make bench BENCH=features
 	$(if $(filter-out $(BENCHMARKS),$(BENCH)),$(error BENCH must be one of: $(BENCHMARKS)))
 	$(BIN)/python -m bench$(addprefix .,$(BENCH)) $(ARGS)
