@@ -139,6 +139,7 @@ def test_a_reset_replica_saves_its_new_role_before_its_empty_data(server: Record
     """Otherwise it could restart as a replica that has its old offset, but no keys."""
     primary = line(A_ID, free_cluster_port(), ALL_SLOTS)
     start(server, line(B_ID, server.port, primary_id=A_ID), primary)
+    server.forget()  # The start has written an empty snapshot.
     server.ask("CLUSTER", "RESET")
     assert "myself,master" in saved(server.first("rename * dump.rdb"))
 
