@@ -34,6 +34,8 @@ def inspect_folder(saver: Saver, aof: AofFiles) -> Folder:
 def _inspect_snapshot(saver: Saver) -> tuple[Label, str]:
     config, snapshot = saver.engine.config, saver.place()
     assert saver.disk is not None
+    if not config.dbfilename:  # People use an empty name to keep Redis from loading anything.
+        return Label(), ""
     folder, name = saver.disk.resolve(config.dbfilename)
     if config.protect_files and folder is not saver.disk and not folder.exists(name):
         return Label(), (

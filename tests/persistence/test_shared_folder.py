@@ -136,6 +136,29 @@ def test_new_data_files_are_private_and_their_successors_keep_the_mode(tmp_path)
         assert set(modes().values()) == {0o640}
 
 
+@pytest.mark.unix("file modes")
+def test_the_journal_of_a_read_only_snapshot_is_writable(tmp_path):
+    snapshot = tmp_path / "dump.rdb"
+    with guarded(tmp_path, *SNAPSHOTS) as server:
+        client = server.client()
+        client("SAVE")
+        snapshot.chmod(0o444)
+        client("SAVE")
+        assert {path.stat().st_mode & 0o777 for path in tmp_path.glob("*.journal*")} == {0o644}
+        assert snapshot.stat().st_mode & 0o777 == 0o444
+
+
+@pytest.mark.parametrize("options", [("--save", ""), SNAPSHOTS], ids=["no-save", "save"])
+def test_servers_with_an_empty_dbfilename_start_as_in_redis(tmp_path, options):
+    options = (*options, "--dbfilename", "")
+    with guarded(tmp_path, *options) as first, guarded(tmp_path, *options) as second:
+        for server in (first, second):
+            client = server.client()
+            assert client("INCR", "counter") == 1
+            client("CONFIG", "SET", "save", "")  # The last save would fail.
+    assert contents(tmp_path) == {}
+
+
 @pytest.mark.linux("creates symbolic links")
 @pytest.mark.parametrize(("name", "options"), [("dump.rdb", SNAPSHOTS), ("appendonlydir", AOF)])
 def test_a_link_stays_and_its_target_is_locked(tmp_path, name, options):

@@ -184,7 +184,7 @@ class Disk(Protocol):
         ...
 
     def copy_access(self, model: str, name: str) -> None:
-        """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
+        """Give a file the access of any ``model``, but let its owner write it. Never raises."""
         ...
 
     def create(self, name: str) -> Output:

@@ -10,6 +10,7 @@ a duplicate of the descriptor, so the file may be closed meanwhile.
 import contextlib
 import errno
 import os
+import stat
 import threading
 
 from pyredis.base.system import files
@@ -159,7 +160,16 @@ class Directory:
         return status.st_mtime_ns, status.st_ctime_ns
 
     def copy_access(self, model: str, name: str) -> None:
-        """Give a file the owner and permissions of ``model``, if that exists. Never raises."""
+        """Give a file the owner and permissions of ``model``, if that exists. Never raises.
+
+        Its owner may still write it, since a journal must grow even beside a read-only snapshot.
+        """
+        self._copy_exact_access(model, name)
+        with contextlib.suppress(OSError):
+            if not (mode := os.stat(self._path(name)).st_mode) & stat.S_IWUSR:
+                os.chmod(self._path(name), stat.S_IMODE(mode) | stat.S_IWUSR)
+
+    def _copy_exact_access(self, model: str, name: str) -> None:
         if self.exists(model):
             with contextlib.suppress(OSError), files.open_for_reading(self._path(name)) as file:
                 copy_access(self._path(model), file.fileno())
@@ -178,7 +188,7 @@ class Directory:
 
     def rename(self, old: str, new: str) -> None:
         """Rename a file, atomically replacing any file named ``new``, whose access it gets."""
-        self.copy_access(new, old)
+        self._copy_exact_access(new, old)
         files.rename(self._path(old), self._path(new))
 
     def link(self, name: str, path: str) -> None:

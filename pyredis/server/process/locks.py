@@ -68,7 +68,8 @@ class DataLocks(Claims):
         shared = config.dbfilename
         stem, ending = os.path.splitext(shared)
         own = f"{stem}-{self._port}{ending}"
-        if self._has_chosen(own) or (config.save and self._is_of_neighbor(self._snapshot_lock)):
+        saves = config.save and shared  # No snapshot can be written under an empty name.
+        if self._has_chosen(own) or (saves and self._is_of_neighbor(self._snapshot_lock)):
             config.dbfilename = own
             self._note_choice(own, shared, log)
             if self._exists(shared) and not self._exists(own) and not self.take_snapshot():
@@ -142,7 +143,7 @@ class DataLocks(Claims):
 
     def take_snapshot(self) -> str:
         """Lock the RDB file. Return why this server must not write it, or ""."""
-        if self._take(self._snapshot_lock):
+        if not self._config.dbfilename or self._take(self._snapshot_lock):
             return ""
         return self._refusal(self._config.dbfilename, "dbfilename")
 
