@@ -66,6 +66,8 @@ class DataFiles:
             journal.rewrite_now()
         saver.before_save, saver.after_save = self._before_save, self._after_save
         saver.on_removed = lambda: self._set_snapshots(ABSENT)
+        # Keeping the snapshot by a hard link sets its change time, which the stamp must follow.
+        saver.kept.on_kept.append(lambda path: journal.check_files())
         saver.space.sources += [saver.kept.expendable, journal.expendable]
         self._aof.on_state_change.append(self._on_aof_change)
         self._aof.on_error_change.append(self._changed)

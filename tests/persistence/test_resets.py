@@ -46,6 +46,20 @@ def has_logged(server, text):
 # The journal continues one snapshot file
 
 
+def test_a_crash_during_a_save_that_has_kept_the_old_snapshot_is_no_restore(monkeypatch):
+    of_redis = saved_and_changed(journal="no", startup_guard="no", protect_files="no")
+    server = start(appendonly="yes")
+    server.disk.put("dump.rdb", of_redis.disk.files()["dump.rdb"])
+    server("CONFIG", "SET", "appendonly", "no")
+    server.tick()
+    finish_child(server)
+    # The child of this save does not get as far as replacing the snapshot.
+    monkeypatch.setattr("pyredis.persistence.saver.store", lambda *args, **options: None)
+    server.feed(("SET", "a", 1), ("BGSAVE",))
+    assert has_logged(server, "dump.rdb is about to be replaced, and is kept")
+    assert start(server)("GET", "a") == b"1"
+
+
 @pytest.mark.parametrize("first", [{}, {"save": ""}, {"journal": "no"}, {"appendonly": "yes"}])
 def test_deleting_the_snapshot_resets_a_server_that_has_never_saved(first):
     server = start(**first)

@@ -284,9 +284,9 @@ class Journal:
             self._on_disk_error(self.feed.error)
         if self._engine.monotonic_ms >= self._next_check_ms:
             self._next_check_ms = self._engine.monotonic_ms + CHECK_INTERVAL_MS
-            self._check_files()
+            self.check_files()
 
-    def _check_files(self) -> None:
+    def check_files(self) -> None:
         """Pause if somebody has deleted or replaced a file. Saving would undo their reset."""
         if self.state is not State.WRITING or self._saver.running or self._saver.child.has_spare:
             return  # A child process renames files, and on a full disk it deletes some.
@@ -390,7 +390,7 @@ class Journal:
 
     def _stamp_for_rewrite(self) -> stamp.Stamp | None:
         """Return the stamp of the snapshot that a base will continue, or pause and return None."""
-        self._check_files()  # Otherwise the base would override a restored snapshot.
+        self.check_files()  # Otherwise the base would override a restored snapshot.
         if foreign := self.foreign_files():
             self.pause(f"{foreign[0]} has other data, and cannot be kept")
         elif self.state is State.WRITING:
