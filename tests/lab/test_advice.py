@@ -72,6 +72,14 @@ def test_the_advice_alone_leads_to_a_loss(text: str) -> None:
     assert response["advice"]["text"].startswith("The run has lost")
 
 
+def test_a_replica_of_a_replaced_primary_is_redirected_first() -> None:
+    text = "nodes a b c\nconfig {b,c}: replicaof {a}\nset repl-diskless-sync-delay 0\nend 3s\n"
+    text += "at 2s kill a\nat 2.5s b: REPLICAOF NO ONE\n"
+    response = run(text)
+    assert response["advice"]["label"] == "Next: let c follow b"
+    assert run(follow(text, response))["advice"]["label"] == "Next: start a"
+
+
 def test_without_a_client_it_offers_one() -> None:
     assert "load w1" in follow(PAIR, run(PAIR))
 

@@ -98,10 +98,17 @@ def test_an_answer_from_before_a_step_says_so(show: Open) -> None:
     assert "before 'kill a')" in page.inner_text(".unmet")
 
 
+def test_why_explains_an_sdown_after_a_restart(show: Open) -> None:
+    text = f"{GROUP}at 2s kill a\nat 2.5s start a\n"
+    page = show(record(parse_scenario(text), 1).story)
+    page.locator(".event", has_text="marked a as down").click()
+    assert "a had restarted at 2.500" in page.inner_text(".inspector .panel")
+
+
 def test_an_outage_without_an_end_names_the_leader_that_is_out_of_reach(show: Open) -> None:
     text = "raft 3\nload w1 to primary rate 2 from 1s\nat 5s partition {n1,w1}\nend 8s\n"
     page = show(record(parse_scenario(text), 1).story)
-    assert "w1 was cut off from n3." in page.inner_text(".outage:has-text('over')")
+    assert "w1 was still cut off from n3." in page.inner_text(".outage:has-text('over')")
 
 
 @pytest.mark.parametrize("defaults", ["", "set defaults pyredis\n"])

@@ -105,6 +105,13 @@ def test_a_phase_has_the_reasons_of_the_deciding_node(text: str, reasons: str) -
     assert ", ".join(told) == reasons
 
 
+def test_no_node_is_said_to_wait_once_the_next_primary_is_promoted() -> None:
+    """The old leader a is elected again, so its follower s goes on waiting for its timer."""
+    events = story("6 why s x; 7 elect >a")
+    (phase,) = describe_outage(LOAD, ENDED._replace(after="a"), events)["phases"]
+    assert phase["reasons"] == [{"node": "s", "from": 6 * S, "until": 7 * S, "text": "x"}]
+
+
 def client(load: Load, *times_ms: int) -> Any:
     marks = [ReplyPosition("a", at * MS, "", 0) for at in times_ms]
     return Stub(name="w", load=load, served=marks)

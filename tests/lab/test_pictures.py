@@ -11,7 +11,7 @@ import pytest
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.story.recorder import record
 from tests.lab.pages import UNREADABLE, Open, card, now
-from tests.lab.samples import FORK, story
+from tests.lab.samples import FORK, PAIR, story
 
 pytestmark = pytest.mark.needs("chromium")
 
@@ -40,6 +40,16 @@ def first(story: Any, text: str) -> Any:
 
 def shown(page: Any, name: str) -> str:
     return " | ".join(card(page, name).locator("text").all_text_contents())
+
+
+@pytest.mark.parametrize(
+    ("fault", "place"), [("delay a -> b 1s", "on the way"), ("partition a from b", "no running")]
+)
+def test_a_dead_servers_writes_may_be_in_flight(show: Open, fault: str, place: str) -> None:
+    steps = f"load w to a from 1s\nat 2s {fault}\nat 2.5s kill a\n"
+    page = show(recorded(f"{PAIR}{steps}view streams"), inspector=False)
+    go(page, "t=2.6")
+    assert place in shown(page, "a")
 
 
 def test_a_fork_from_the_wall_to_the_discarded_writes(show: Open) -> None:

@@ -370,3 +370,11 @@ def test_a_story_is_saved_and_explained(tmp_path: Path, capsys: pytest.CaptureFi
         "pyredis lab: --at 9s: the run ends at 5s",
         f"pyredis lab: {story}: not a story: it is not valid JSON",
     ]
+
+
+def test_a_sentinels_answer_follows_its_discovery_of_peers() -> None:
+    text = "nodes a b\nconfig b: replicaof {a}\nsentinels s t\nmonitor m a quorum 2\nend 4s\n"
+    events = record(parse_scenario(text), 1).story["events"]
+    answers = [event["text"] for event in events if event["type"] == "why" and event["node"] == "s"]
+    assert "can get 1 of the 2 votes" in answers[0]
+    assert "votes" not in answers[-1]

@@ -110,8 +110,9 @@ def describe_outage(load: Load, gap: Gap, story: Story) -> Outage:
         # The first condition of a failover is a suspicion. Its lack explains nothing while a node
         # is detecting the failure, or if the server has come back by itself.
         skips_suspicion = phase["name"] == "detect" or bool(absences)
+        waiting = phase if event else _before_promotion(phase, inside, gap.after)
         waits = [
-            _waits(story, node, load.group, phase, skips_suspicion=skips_suspicion)
+            _waits(story, node, load.group, waiting, skips_suspicion=skips_suspicion)
             for node in deciders
         ]
         reasons += absences + _furthest(story, waits)
@@ -147,6 +148,15 @@ def _final_phase(load: Load, gap: Gap, from_us: int, successor: str | None) -> P
         "event": None,
         "reasons": [],
     }
+
+
+def _before_promotion(phase: Phase, events: Iterable[Event], server: str) -> Phase:
+    """Return the part of a phase before the last promotion of the server that ends the outage.
+
+    After that, the client no longer waits for a failover, whatever the other nodes wait for.
+    """
+    times = [event["time"] for event in events if event.get("successor") == server]
+    return {**phase, "until": times[-1]} if times else phase
 
 
 def _refusals(story: Story, node: str, phase: Phase) -> list[Reason]:

@@ -306,7 +306,7 @@ class _Recorder(StoryBuilder):
             self._sample_data()
         # WHY is expensive, so it is not asked while the node's view is stable.
         has_just_started = name not in self._answers
-        if changed or has_decided or has_just_started or _may_fail_over(self._states[name]):
+        if changed or has_decided or has_just_started or _is_answer_volatile(self._states[name]):
             for answer in self._narrator.answers(parts_of(node), node.clock, self._journal):
                 self._add_answer(name, answer)
 
@@ -350,12 +350,13 @@ class _Recorder(StoryBuilder):
         return finished_story(story, outcome, run.clients.values(), path_of)
 
 
-def _may_fail_over(state: State) -> bool:
-    """Return whether a node is in a failover, or has a suspicion that could lead to one."""
-    suspects = {*state.get("suspects", ()), *state.get("failed", ())}
-    if "groups" in state:  # A Sentinel's answer is about its primaries.
-        suspects &= set(state["groups"].values())
-    return bool(suspects or state.get("phase"))
+def _is_answer_volatile(state: State) -> bool:
+    """Return whether a node's answer to WHY can change while its recorded state does not.
+
+    That is so during a suspicion or a failover. For a Sentinel it is always so, because its answer
+    depends on the peers that it has discovered, and on what the replicas have reported.
+    """
+    return any(state.get(key) for key in ("groups", "suspects", "failed", "phase"))
 
 
 def client_node(load: Load) -> StoryNode:

@@ -130,7 +130,25 @@ class _Adviser:
             *(f"start {name}" for name in self._with_status("down", stopped)),
         ]
 
+    def _stranded(self) -> tuple[list[str], str] | None:
+        """Return the replicas of a stopped primary, and the one that was promoted instead."""
+        if self._story["kind"] != "replication":  # Any other group redirects its replicas itself.
+            return None
+        running = self._with_status("up", self._names("data"))
+        primaries = [name for name in running if self._states[name].get("role") == "primary"]
+        if len(primaries) != 1:
+            return None
+        own = (change["set"] for change in self._story["states"] if change["node"] == primaries[0])
+        followed = {old for change in own if (old := change.get("primary"))}
+        stopped = self._with_status("down", followed & self._states.keys())
+        replicas = [name for name in running if self._states[name].get("primary") in stopped]
+        return (replicas, primaries[0]) if replicas else None
+
     def _repair(self) -> Button | None:
+        if stranded := self._stranded():
+            replicas, primary = stranded
+            orders = [f"{name}: REPLICAOF {primary}" for name in replicas]
+            return _steps(f"Next: let {listed(replicas)} follow {primary}", *orders)
         actions = self._repairs([*self._names("data"), *self._names("sentinel")])
         return _steps(f"Next: {listed(actions)}", *actions) if actions else None
 

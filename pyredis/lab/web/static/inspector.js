@@ -7,6 +7,7 @@ const TABS = { story: "Story", why: "Why?", whyNot: "Why not?", scenario: "Scena
 const KEY_EVENTS = 6; // of a chain, which are shown with the steps that caused it
 const REASONS_MAX = 3; // of one phase
 const EXCERPT_LINES = 3; // before the deciding line; one more follows it
+const RECONNECT_US = 1_000_000; // between a Sentinel's attempts to connect
 
 const SEARCHING = "Looking for its cause: the simulator is repeating the run without each step…";
 
@@ -204,6 +205,7 @@ export class Inspector {
       html("p.lead", {}, event.text),
       event.arrived === null && html("p.alert", {}, "This message was never delivered."),
       event.note && html("p", {}, unbroken(event.note)),
+      missedRestart(run, event),
       event.type === "fault" && html("p", {}, "This is a step of the scenario."),
       this.#causes(run, event, isSearching),
       losses.length > 0 && [
@@ -319,6 +321,22 @@ function delivery(run, decision) {
   return html("p.note.reason", {}, unbroken(`Its command ${fate}.`));
 }
 
+/** Explain why a Sentinel has marked a server as down that had just restarted. */
+function missedRestart(run, { rule, node, time, subject, numbers }) {
+  if (rule !== "MarkedSdown" || numbers.reason !== "NO_VALID_REPLY" || numbers.ping_error) {
+    return null;
+  }
+  const [before, last] = run.story.events
+    .filter((event) => event.type === "process" && event.node === subject && event.time <= time)
+    .slice(-2);
+  const hasRestarted = before?.status === "down" && last.status === "up";
+  if (!hasRestarted || time - last.time > RECONNECT_US) return null;
+  const text =
+    `${subject} had restarted at ${clock(last.time)}, but ${node} had not heard from it yet. ` +
+    "As in Redis, a Sentinel tries to reconnect only once a second.";
+  return html("p.note.reason", {}, unbroken(text));
+}
+
 /** Name the primaries from which a client is cut off at a time, if there are any. */
 function isolation(run, client, time) {
   const { blocked = [] } = run.state("", time);
@@ -329,7 +347,7 @@ function isolation(run, client, time) {
     return role === "primary" && status === "up" && isCutOff(name);
   });
   if (!primaries.length) return null;
-  const text = `At ${clock(time)}, ${client} was cut off from ${primaries.join(" and ")}.`;
+  const text = `At ${clock(time)}, ${client} was still cut off from ${primaries.join(" and ")}.`;
   return html("p.note.reason", {}, unbroken(text));
 }
 

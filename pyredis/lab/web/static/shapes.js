@@ -297,12 +297,15 @@ export function streamShapes(run, name, time, cardWidth, onLost) {
   });
   const isLost = found.gone.length > 0 && found.gone.every((write) => streams.loss(write));
   const fate = isLost && (status === "down" || !streams.isElsewhere(found.gone[0], time));
-  const place = status === "down" ? "on no running server" : "only here";
+  const isInFlight = isAtRisk && status === "down" && streams.isInFlight(found.alone, time);
+  const whileDown = isInFlight ? "still on the way" : "on no running server";
+  const place = status === "down" ? whileDown : "only here";
   const forkX = (fork) => (cell.get(fork.last) + 1) * pitch - 1;
   const labels = [
     found.gone.length > 0 &&
       about("alert", "lost-write", found.gone, ...Array(2).fill(fate ? "lost" : "gone")),
-    isAtRisk && about("alert", "acknowledged", found.alone, place, "only here"),
+    isAtRisk &&
+      about("alert", "acknowledged", found.alone, place, isInFlight ? "on the way" : "only here"),
     isUnsynced && about("alert", "fsync", found.unsynced, "not yet synced", "not synced"),
     streams.isCounted &&
       found.missing.length > 1 &&

@@ -144,6 +144,23 @@ export class Streams {
   }
 
   /**
+   * Return whether writes that no running server has at `time` are still in the network. They are
+   * if a running server gets them all before any process starts.
+   */
+  isInFlight(writes, time) {
+    const { run } = this;
+    const start = run.story.events.find(
+      (event) => event.type === "process" && event.status === "up" && event.time > time,
+    );
+    const until = start ? start.time - 1 : run.story.end;
+    return run.names("data").some((name) => {
+      const later = run.state(name, until);
+      const isRunning = run.state(name, time).status !== "down";
+      return isRunning && writes.every((write) => this.#holds(later, write));
+    });
+  }
+
+  /**
    * Return a server's relation to the writes of its group until `time`. Each key is a list of them:
    * it has those in `held`, of which `alone` are on no other running server, `backlog` are in its
    * backlog, and `unsynced` are not yet fsynced. Its primary has those in `missing`. It once had
