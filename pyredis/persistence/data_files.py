@@ -43,10 +43,15 @@ class DataFiles:
         self._config = saver.engine.config
         self._aof = aof
         self.journal = Journal(saver, self._aof_end, self._changed)
-        self.on_change: list[Callable[[], None]] = []  # of the next two, or of ``are_complete``
-        self.snapshots: tuple[str, ...] = (ABSENT,)  # the IDs of the one on disk and a coming one
-        self.modified = ""  # the modification time of the one on disk, unless one is coming
-        self._plan: Plan | None = None  # of the start; None while the data is being loaded
+        # These hooks are called when ``snapshots``, ``modified`` or ``are_complete`` may have
+        # changed.
+        self.on_change: list[Callable[[], None]] = []
+        # These are the IDs of the snapshot on disk and, once a save has begun, of the new snapshot.
+        self.snapshots: tuple[str, ...] = (ABSENT,)
+        # This is the modification time of the snapshot on disk, or "" if a save may replace that
+        # file.
+        self.modified = ""
+        self._plan: Plan | None = None  # the plan of the start; None while the data is being loaded
 
     # The start and the end
 
@@ -123,7 +128,7 @@ class DataFiles:
         return name
 
     def finish(self, *, is_saved: bool) -> None:
-        """End the journal at the exit. It stays only if a wanted snapshot was not written."""
+        """End the journal at the exit. Its files stay only if the final save has failed."""
         if self._plan is not None:
             self.journal.finish(removes=is_saved)
 
@@ -197,7 +202,11 @@ class DataFiles:
             self._set_snapshots(name)
 
     def _keep_old_files(self, file: RdbFile, *winners: Position | None) -> Label:
-        """Keep a snapshot and its journal unless a winner contains them; return its label."""
+        """Copy a snapshot and its journal to ``kept`` if their writes would otherwise be lost.
+
+        ``winners`` are the positions of the data that lives on. No copy is needed of writes that a
+        winner contains. Return the snapshot's label.
+        """
         disk, kept = file.disk, self._saver.kept
         label = Label()
         journal = self.journal.foreign_files() if self._config.save else []
@@ -215,9 +224,10 @@ class DataFiles:
     # Data from another server
 
     def keep_data(self, winner: Position | None) -> None:
-        """Keep the data in memory, unless the data that is about to replace it contains it.
+        """Save the present data to ``kept``, unless its replacement has all of its writes.
 
-        This blocks, like SAVE, so that it works even if no fork does.
+        ``winner`` is the position of that replacement. This blocks, like SAVE, so that it works
+        even if the server cannot fork.
         """
         saver = self._saver
         self.note_position()

@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from pyredis.persistence.aof.files import AofFiles
     from pyredis.persistence.saver import RdbFile, Saver
 
-RAFT_FOLDER: Final = "raft"  # within ``dir``; it holds the data of a member of a Raft group
-_UNREAD: Final = "unread"  # stands in for the ID of a snapshot that nothing will refer to
+RAFT_FOLDER: Final = "raft"  # A member of a Raft group keeps its data in this folder of ``dir``.
+_UNREAD: Final = "unread"  # This stands in for the ID of a snapshot that nothing will refer to.
 
 
 def inspect_folder(saver: Saver, aof: AofFiles) -> Folder:
@@ -46,7 +46,9 @@ def _inspect_snapshot(saver: Saver) -> tuple[Label, str]:
     try:
         if config.notes_positions or files.all_files(snapshot):
             return label_of(*snapshot), ""
-        snapshot.open().close()  # The label of one of Redis' snapshots costs a hash of the file.
+        # Only check that the file can be read. If Redis wrote it, its label would cost a hash of
+        # the whole file.
+        snapshot.open().close()
     except FileNotFoundError:
         return Label(), ""
     except OSError as error:

@@ -33,7 +33,7 @@ type Content = Disk | Callable[[str], Iterable[bytes]]
 
 
 class Kept:
-    """The copies of one server. No failure to keep one stops the server."""
+    """The copies of one server. The server goes on even if a copy cannot be made."""
 
     def __init__(self, engine: Engine, disk: Callable[[], Disk | None]) -> None:
         self._engine = engine
@@ -58,7 +58,7 @@ class Kept:
 
     @property
     def _aof_tag(self) -> str:
-        """What precedes the names of an AOF's files, which other servers' AOFs may have too."""
+        """The prefix that tells this AOF's files from equally named files of other servers."""
         name = self._engine.config.appenddirname
         return "" if name == _DEFAULT_AOF_FOLDER else f"{name}-"
 
@@ -71,7 +71,7 @@ class Kept:
         return [names for names in copies if _PREFIX.sub("", names[0], count=1).startswith(stems)]
 
     def expendable(self) -> list[tuple[Disk, list[str]]]:
-        """Return the copies in the order in which they give way on a full disk."""
+        """Return the copies in the order in which they are deleted on a full disk."""
         if (folder := self._folder) is None:
             return []
         previous = _PREVIOUS + self._engine.config.dbfilename
@@ -86,7 +86,7 @@ class Kept:
                     folder.sync_directory()
 
     def keep(self, what: str, identity: str, files: Mapping[str, Content]) -> bool:
-        """Keep files as one copy, unless there is one of this ``identity``.
+        """Keep files as one copy, unless a copy with this ``identity`` exists already.
 
         ``what`` describes them in the log. Return False if a copy is wanted, but cannot be made.
         """

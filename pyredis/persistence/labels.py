@@ -39,7 +39,7 @@ class Head(NamedTuple):
 
     fields: Mapping[str, str] = {}
     is_rdb: bool = False
-    is_blank: bool = False  # it is a whole RDB file without data
+    is_blank: bool = False  # The file is a complete RDB file without data.
 
 
 class Label(NamedTuple):
@@ -51,7 +51,10 @@ class Label(NamedTuple):
 
 
 def is_snapshot_name(name: str) -> bool:
-    """Return whether a file may be a snapshot. The journal, the record and locks end alike."""
+    """Return whether a file may be a snapshot.
+
+    The ending alone does not tell, since the journal, the guard's record and the locks have it too.
+    """
     return name.lower().endswith(".rdb") and _NO_SNAPSHOT.search(name) is None
 
 
@@ -80,13 +83,16 @@ def as_annotations(fields: Mapping[str, str]) -> bytes:
 
 
 def position_in(fields: Mapping[str, str]) -> Position | None:
-    """Return the position of a snapshot. That of Redis has one only if it had replicas."""
+    """Return a snapshot's position. Redis writes the fields for it only if it had replicas."""
     of_redis = f"{fields.get('repl-offset')}:{fields.get('repl-id', '')[:ID_CHARS]}"
     return parse(fields.get(POSITION, of_redis))
 
 
 def label_of(disk: Disk, name: str) -> Label:
-    """Return a snapshot's label. A hash stands in for what it does not say. Raises OSError."""
+    """Return a snapshot's label. Raises OSError.
+
+    If the file states no ID or no position, a hash of its content stands in for them.
+    """
     try:
         head = read_head(disk, name)
     except FileNotFoundError:
@@ -100,9 +106,9 @@ def label_of(disk: Disk, name: str) -> Label:
 
 
 def position_of(disk: Disk, names: Sequence[str]) -> Position | None:
-    """Return the position of an AOF or journal with these files; None if it has data, but none.
+    """Return the position of an AOF or journal with these files. Raises OSError.
 
-    Raises OSError.
+    The result is None if the files have data, but state no position.
     """
     has_more = False
     for name in reversed(names):

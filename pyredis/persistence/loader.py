@@ -51,18 +51,20 @@ class DataLoader:
         self.indexes = indexes
         self._disk: Disk | None = None
         self.loading: Loading | AofLoading | None = None
-        self.keys_loaded = 0  # by the last completed load
-        self.keys_expired = 0  # the keys that it skipped because they had expired
+        self.keys_loaded = 0  # the number of keys that the last completed load has read
+        self.keys_expired = 0  # the number of keys that it skipped because they had expired
 
         # The start
         self._folder, self._plan = Folder(), Plan()
-        self.sources: list[str] = []  # what it has loaded, as the values of ``Source``
-        self.position: Position | None = UNWRITTEN  # of what it has loaded; None if unknown
+        self.sources: list[str] = []  # what the start has loaded, as values of ``Source``
+        self.position: Position | None = UNWRITTEN  # the loaded data's position; None if unknown
         self.is_damaged = False  # The journal or the AOF could not be loaded to its end.
         self._aux: Mapping[bytes, bytes] = {}  # the AUX fields that are true of the loaded data
         self._expired_keys: ExpiredKeys = ()
         self.on_loaded: list[Callable[[Position | None, Mapping[bytes, bytes], ExpiredKeys], None]]
-        self.on_loaded = []  # called with these three facts at its end
+        # At the end of the start, these hooks get the position, the AUX fields and the expired
+        # keys.
+        self.on_loaded = []
 
     def connect(self, disk: Disk) -> None:
         """Set the disk to load from. This must precede ``begin_loading``."""
@@ -220,7 +222,10 @@ class DataLoader:
         self._aux, self._expired_keys = {}, ()
 
     def _warn_of_aof(self) -> None:
-        """Log that an AOF with other data is not loaded. A crash after CONFIG SET leaves one."""
+        """Warn if an AOF that is not loaded may have writes that the loaded data lacks.
+
+        A crash after CONFIG SET appendonly yes leaves such an AOF.
+        """
         files, position = self._aof.files, self._saver.position()
         if files.folder is None or position is None:
             return
@@ -259,7 +264,7 @@ class DataLoader:
         validation and before the data changes; if it raises, nothing is changed. Raises LoadError.
         """
         restore_functions = self.functions.undo()
-        dataset = loading.finish(flush=flush, merge=merge)  # this installs the function libraries
+        dataset = loading.finish(flush=flush, merge=merge)  # This installs the function libraries.
         try:
             commit()
         except BaseException:

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from pyredis.persistence.loader import DataLoader
 
 SLICE_NS: Final = 10_000_000
-_CHUNK_BYTES: Final = 1 << 16  # takes a few milliseconds to parse if collections are small
+# Parsing so much takes a few milliseconds if the collections are small.
+_CHUNK_BYTES: Final = 1 << 16
 REPORT_INTERVAL_NS: Final = 5_000_000_000
 _LAST_AUX: Final = b"used-mem"
 _MEGABYTE: Final = 1 << 20

@@ -14,7 +14,9 @@ Both contain a copy at 90:a. Neither contains the other, so whichever is replace
 import re
 from typing import Final, NamedTuple
 
-ID_CHARS: Final = 8  # of a replication ID; Redis reads at most 1024 bytes of an AOF's annotation
+# A position has only so many characters of each replication ID, because Redis reads at most 1024
+# bytes of an AOF's annotation.
+ID_CHARS: Final = 8
 FORKS_MAX: Final = 16
 _NO_ID: Final = "0" * ID_CHARS
 # Earlier releases end with the previous ID alone, which says nothing about the data.

@@ -80,7 +80,7 @@ class BackgroundSave(NamedTuple):
     dirty: int  # ks.dirty at the time of the fork
     file: RdbFile
     fields: dict[str, str]  # from ``Saver.before_save``
-    superseded: bool = False  # a newer snapshot has been written synchronously since the fork
+    superseded: bool = False  # A newer snapshot has been written synchronously since the fork.
 
 
 class Saver:
@@ -110,7 +110,8 @@ class Saver:
         self.kept = Kept(engine, lambda: self.disk)
         self.space = DiskSpace(engine.log)
         self.position: Callable[[], Position | None] = lambda: None  # None if positions are off
-        # For ``data_files.py``. The first returns AUX fields, which the second gets back.
+        # ``data_files.py`` sets these hooks. ``before_save`` returns AUX fields for the new file,
+        # and ``after_save`` gets the same fields back.
         self.before_save: Callable[[RdbFile], dict[str, str]] = lambda file: {}
         self.after_save: Callable[[dict[str, str], bool], None] = lambda fields, ok: None
         self.on_removed: Callable[[], None] = lambda: None
@@ -119,14 +120,15 @@ class Saver:
         self.last_save_s = engine.now_ms // 1000  # the data counts as saved at startup
         self._saved_ms = self._tried_ms = engine.monotonic_ms
         self.last_ok = True
-        self.failures = 0  # since the last success
+        self.failures = 0  # the number of failed saves since the last successful save
         self.last_duration_s = -1
         self.last_cow_bytes = 0
         self.covered = 0  # the value of ks.dirty that the last successful save covers
         # Hooks called after each background save with its file, or None if it produced none.
         self.on_save_end: list[Callable[[RdbFile | None], None]] = []
-        self.aux_providers: list[Callable[[], dict[str, object]]] = []  # they add AUX fields
-        self.before_snapshot: list[Callable[[], None]] = []  # they may run in the child process
+        # These hooks add AUX fields.
+        self.aux_providers: list[Callable[[], dict[str, object]]] = []
+        self.before_snapshot: list[Callable[[], None]] = []  # These hooks may run in the child.
         self.reset_stats()
         engine.config.subscribe(("save", "stop-writes-on-bgsave-error"), self._apply_gate)
 

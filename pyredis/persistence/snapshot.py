@@ -22,9 +22,9 @@ class Snapshot(NamedTuple):
 
     def copy(self) -> Snapshot:
         """Return a snapshot that later commands do not change. O(keys + elements)."""
-        gc.collect(1)  # frozen garbage would never be collected
+        gc.collect(1)  # Garbage that ``gc.freeze`` finds below would never be collected.
         was_enabled = gc.isenabled()
-        gc.disable()  # the copies have no cycles, and collections would double the time
+        gc.disable()  # The copies have no cycles, and collections would double the time.
         try:
             return self._replace(keyspace=self.keyspace.copy())
         finally:

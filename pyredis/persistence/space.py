@@ -1,4 +1,7 @@
-"""A full disk: the files that Redis would not have give way to those that it would write."""
+"""A full disk: the journal and the kept copies are deleted so that a snapshot or an AOF fits.
+
+Redis would not have these files, so they must not make a write fail that would succeed in Redis.
+"""
 
 import contextlib
 import errno

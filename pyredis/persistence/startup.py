@@ -51,7 +51,7 @@ class JournalFacts(NamedTuple):
 
     @property
     def chain(self) -> tuple[str, ...]:
-        """The names of those files, in order."""
+        """The names of the files that continue the snapshot, in order."""
         return tuple(self.heads)
 
 
@@ -84,11 +84,11 @@ class Source(Enum):
 class Next(Enum):
     """How the journal goes on after the load."""
 
-    NOTHING = auto()  # No journal is written, and the files of one stay untouched.
-    APPEND = auto()  # It goes on after the loaded files.
-    END = auto()  # Its files are deleted, since they would miss all later writes.
-    REWRITE = auto()  # A base replaces its damaged files.
-    SAVE = auto()  # It needs a snapshot to continue, so the start writes one.
+    NOTHING = auto()  # No journal is written, and existing journal files stay untouched.
+    APPEND = auto()  # The journal continues the loaded files.
+    END = auto()  # The journal's files are deleted, since they would miss all later writes.
+    REWRITE = auto()  # A base replaces the journal's damaged files.
+    SAVE = auto()  # The start writes a snapshot, because a journal must continue a snapshot.
 
 
 class Plan(NamedTuple):
@@ -100,7 +100,7 @@ class Plan(NamedTuple):
     begins_aof: bool = False  # A new AOF begins with the loaded data.
     stopped_aof: str = ""  # the end of the AOF in the folder, if it was switched off
     keep: tuple[str, ...] = ()  # the journal's files that go to ``kept``
-    delete: tuple[str, ...] = ()  # its files whose writes the loaded data contains
+    delete: tuple[str, ...] = ()  # the journal's files whose writes the loaded data contains
     journal: Next = Next.NOTHING
 
 
@@ -147,7 +147,11 @@ def plan_start(folder: Folder, config: Config) -> Plan:
 
 
 def _reads_journal(folder: Folder, config: Config) -> bool:
-    """Return whether the journal is this server's. One without save points may share the folder."""
+    """Return whether the journal in the folder belongs to this server.
+
+    A server without save points writes no journal, and may share the folder with a server that
+    does.
+    """
     return bool(config.save) or (config.appendonly and not folder.is_snapshot_locked)
 
 
@@ -166,7 +170,7 @@ def _set_aside(
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return the journal's files that are kept, and the files that are simply deleted."""
     if not (config.save or chain):
-        return (), ()  # This server will write no journal, so none is in its way.
+        return (), ()  # This server will write no journal, so the old files are not in its way.
     # The chain's writes live on only if they are loaded, and a journal or an AOF follows.
     lives_on = bool(chain) and (config.journal or config.appendonly)
     if journal.damage is not Damage.NONE or (journal.has_writes and not lives_on):

@@ -33,7 +33,7 @@ def store(
 ) -> None:
     """Atomically replace the file ``name`` with ``chunks``, using the file ``temporary``.
 
-    With ``gradual``, fsync after every ``SYNC_INTERVAL_BYTES``. ``space`` makes room on a full
+    With ``gradual``, fsync after every ``SYNC_INTERVAL_BYTES``. ``space`` frees space on a full
     disk. Raises StoreError. The old file is then unchanged, unless only the final directory fsync
     failed: in that case the new file is already in place.
     """

@@ -37,7 +37,7 @@ def write(
     for code in functions:
         yield encode_command((b"FUNCTION", b"LOAD", code))
     if indexes is not None:
-        # They precede the keys, which an index with SKIPINITIALSCAN would otherwise miss.
+        # The indexes precede the keys, which an index with SKIPINITIALSCAN would otherwise miss.
         yield from map(encode_command, indexes.commands())
     for db in dbs:
         if db.data:

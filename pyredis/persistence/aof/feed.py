@@ -269,7 +269,8 @@ class AofFeed:
         """
         assert not self.buffer
         if self.file is not None:
-            with contextlib.suppress(OSError):  # already fsynced, so nothing can be lost
+            # The file is fsynced already, so an error loses nothing.
+            with contextlib.suppress(OSError):
                 self.file.close()
         self.open(file)
 

@@ -36,7 +36,7 @@ class AofFiles:
         self._engine = engine
         self.disk: Disk | None = None
         self.manifest = Manifest()
-        self._durable: Manifest | None = None  # the last one that ``store`` has completed
+        self._durable: Manifest | None = None  # the last manifest that ``store`` has completed
 
     @property
     def filename(self) -> str:
@@ -86,7 +86,8 @@ class AofFiles:
         folder = self.folder
         assert folder is not None
         if parts := self.manifest.parts:
-            for part in set(changed.parts) - set(parts):  # It takes the place of the older files.
+            # A new file takes the place of the older files, so it gets their access rights.
+            for part in set(changed.parts) - set(parts):
                 folder.copy_access(parts[-1].name, part.name)
         try:
             changed.store(folder, self.filename)
@@ -101,7 +102,10 @@ class AofFiles:
         return before.with_base(self.filename, suffix)
 
     def keep(self, kept: Kept, winner: Position) -> None:
-        """Keep the AOF on disk, which a new one will replace, unless ``winner`` contains it."""
+        """Copy the AOF to ``kept``, unless the data at ``winner`` has all of its writes.
+
+        A new AOF with that data is about to replace it.
+        """
         folder, old = self.folder, self.manifest
         assert folder is not None
         names = [part.name for part in old.parts if folder.exists(part.name)]
@@ -167,7 +171,7 @@ class AofFiles:
             base, increment = (part.name for part in first.parts)
             if found == {base, increment} and increment in unlisted:
                 return first, set()
-            unlisted.discard(base)  # Without commands, it is only a copy of other data.
+            unlisted.discard(base)  # A base without commands is only a copy of other data.
         return None, unlisted
 
     def list_first_files(self) -> None:

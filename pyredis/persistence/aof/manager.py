@@ -243,7 +243,7 @@ class AofManager:
                 "The running AOF rewrite began before the AOF was turned on, so it starts over.",
             )
             self.saver.child.kill()
-            self.rewriter.scheduled = True  # starts once the killed child has exited
+            self.rewriter.scheduled = True  # The rewrite starts once the killed child has exited.
         elif not self.rewriter.begin():
             self._set_state(OFF)
             engine.log(
@@ -262,7 +262,8 @@ class AofManager:
         else:
             self.drop_temporary_incr()
         self._set_state(OFF)
-        self.engine.unblocker.ack_received = True  # recheck WAITAOF clients: no fsync will follow
+        # Clients in WAITAOF are checked again, because no fsync will follow.
+        self.engine.unblocker.ack_received = True
         self.rewriter.abandon()
 
     def _restart(self) -> None:
@@ -367,7 +368,7 @@ class AofManager:
         is enough to exit although the disk fails.
         """
         log = self.engine.log
-        if self.waiting:  # even if the initial rewrite is only scheduled
+        if self.waiting:  # The AOF is also waiting if its first rewrite is only scheduled.
             self._may_exit(force or (nosave and not self.rewriting), "Writing initial AOF")
         if self.rewriting:
             self.rewriter.kill()

@@ -1,7 +1,7 @@
 """How an AOF or a journal notes its position (``persistence/position.py``).
 
-Redis skips these annotations. The first in a file, and the first after a fork, has the whole
-position. The others have only the offset:
+Redis skips these annotations. The first annotation in a file, and the first after the history has
+forked, has the complete position. The others have only the offset:
 
     #POS:5120:9f3c11aa:07be42d0@4800
     #AT:5187
@@ -40,13 +40,15 @@ class PositionNotes:
     def __init__(self) -> None:
         self.source: Callable[[], Position | None] = lambda: None  # None if positions are off
         self.has_stream: Callable[[], bool] = lambda: False
-        self.is_behind = False  # there are commands after the last annotation
+        self.is_behind = False  # The file has commands after its last annotation.
         self._history = ""  # the ID in the last annotation of this file
         self._before = UNWRITTEN  # the position at which this file began
-        self._is_private = False  # no replica has had any of that history since
+        # The last annotation was written without a stream, so no replica has had the writes since
+        # then.
+        self._is_private = False
 
     def begin_file(self) -> None:
-        """Let the next annotation have the whole position."""
+        """Let the next annotation have the complete position, and not only the offset."""
         self._history = ""
         self._before = self.source() or UNWRITTEN
         self._is_private = self.is_behind = False
@@ -74,7 +76,7 @@ class PositionNotes:
 
 
 def annotation(position: Position) -> bytes:
-    """Return the line for a whole position."""
+    """Return the annotation that has a complete position."""
     return b"%b%b\r\n" % (_WHOLE, str(position).encode())
 
 
@@ -123,7 +125,10 @@ def scan(disk: Disk, name: str) -> tuple[Position | None, bool]:
 
 
 def _last_line(data: bytes, prefix: bytes) -> int:
-    """Return where the last annotation with this prefix begins, or 0. A crash can tear one."""
+    """Return where the last intact annotation with this prefix begins, or 0.
+
+    An annotation that a crash has torn is skipped.
+    """
     at = len(data)
     while (at := data.rfind(b"\n" + prefix, 0, at)) >= 0 and not _LINE.match(data, at + 1):
         pass

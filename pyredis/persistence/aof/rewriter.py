@@ -146,7 +146,7 @@ class AofRewriter:
             is_stale = folder.exists(name)
             file = folder.create(name)
             if is_stale:
-                file.sync()  # It must be durably truncated before the manifest lists it.
+                file.sync()  # The file must be durably truncated before the manifest lists it.
         except OSError as error:
             raise AofError(f"Can't open the append-only file {name}: {error.strerror}") from error
         try:
@@ -155,7 +155,8 @@ class AofRewriter:
         except ManifestError as error:
             with contextlib.suppress(OSError):
                 file.close()
-                if not isinstance(error, ManifestSyncError):  # if in doubt, it may be listed
+                # If only the sync has failed, the manifest may list the file, so the file stays.
+                if not isinstance(error, ManifestSyncError):
                     folder.remove(name)
             raise
         self._engine.log("notice", f"Creating AOF incr file {name} on background rewrite")
@@ -264,7 +265,7 @@ class AofRewriter:
 
     def _remove_temporary(self) -> None:
         assert self._folder is not None
-        with contextlib.suppress(OSError):  # usually it has already been renamed
+        with contextlib.suppress(OSError):  # Usually the file has been renamed already.
             self._folder.remove(_temporary(self._child_id))
 
     # Automatic rewrites

@@ -113,7 +113,8 @@ def parse_item(data: bytes, at: int) -> tuple[list[bytes], int]:
 
 def _next_items(data: bytes, at: int) -> list[tuple[list[list[bytes]], int]]:
     """Return the commands and the end offset of one item or more. The fast parser goes first."""
-    # It reads all that it is given, but accepts nothing after an annotation or a huge command.
+    # The fast parser reads all of its input, but accepts nothing after an annotation or a huge
+    # command.
     annotation = data.find(b"\n#", at, at + _WINDOW_BYTES)
     window = data[at : at + _WINDOW_BYTES if annotation < 0 else annotation + 1]
     commands, rest = pipelines.parse(window)

@@ -18,7 +18,7 @@ CHILD_TITLE: Final = "redis-journal-rewrite"
 
 
 class Base:
-    """A base that is about to be written, in one of two ways."""
+    """A base that is about to be written, either by a child process or while clients wait."""
 
     def __init__(
         self, saver: Saver, chain: Chain, after: str, state_id: str, notes: Mapping[str, str]
@@ -60,8 +60,8 @@ class Base:
     def write_now(self) -> None:
         """Write the base, and then begin the part that follows it. Raises OSError or StoreError.
 
-        This order works on a full disk, where a new part would not fit beside the old ones. They
-        give way only if the base then fits.
+        This order works on a full disk, where a new part would not fit beside the old parts. The
+        old parts are deleted for space only if the base then fits.
         """
         engine = self._saver.engine
         chain, disk = self._chain, self._disk

@@ -20,17 +20,16 @@ if TYPE_CHECKING:
 
 
 class Chain:
-    """The base and the parts of one journal. Whatever writes or measures them raises OSError."""
+    """The base and the parts of one journal. Methods that write or measure can raise OSError."""
 
     def __init__(self, snapshot: RdbFile, feed: AofFeed) -> None:
         self.snapshot = snapshot
         self._feed = feed
         self._owned: set[str] = set()
-        self.parts: dict[
-            str, str
-        ] = {}  # the open chain's file names, by the state that they follow
-        self.base_bytes = 0  # the size of the base, or else that of the snapshot
-        self._closed_bytes = 0  # that size, and the sizes of all parts but the last
+        # This maps the ID of a state of the data to the part that has the writes after that state.
+        self.parts: dict[str, str] = {}
+        self.base_bytes = 0  # the size of the base, or of the snapshot if there is no base
+        self._closed_bytes = 0  # ``base_bytes`` plus the sizes of all parts but the last
 
     @property
     def size(self) -> int:
@@ -63,7 +62,10 @@ class Chain:
         return [name for name in files.all_files(self.snapshot) if name not in self._owned]
 
     def expendable(self) -> list[tuple[Disk, list[str]]]:
-        """Return the files that give way on a full disk. An open one would free no space."""
+        """Return the files that may be deleted on a full disk.
+
+        The open part is not among them, because deleting an open file frees no space.
+        """
         open_part = next(reversed(self.parts.values()), "")
         return [(self.snapshot.disk, [name for name in self.owned_files() if name != open_part])]
 
@@ -151,7 +153,11 @@ class Chain:
             self.parts[state_id] = first
 
     def delete_all_but(self, needed: Container[str]) -> None:
-        """Delete owned files durably, since one that came back would be replayed. Never raises."""
+        """Delete the owned files that are not ``needed``. This never raises.
+
+        The deletion is made durable, since a file that came back after a power cut would be
+        replayed.
+        """
         disk = self.snapshot.disk
         if names := [name for name in self.owned_files() if name not in needed]:
             remove_all(disk, names)

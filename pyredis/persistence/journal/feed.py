@@ -24,7 +24,8 @@ class JournalFeed(AofFeed):
     def __init__(self, engine: Engine, child: ChildManager) -> None:
         super().__init__(engine, child, DiskErrors(engine, lambda: None))
         self.error: OSError | None = None
-        self.stream_fields: Callable[[], Mapping[str, object]] = dict  # as in a snapshot
+        # This returns the replica's place in the stream, as the AUX fields of a snapshot give it.
+        self.stream_fields: Callable[[], Mapping[str, object]] = dict
 
     def raise_error(self) -> None:
         """Raise the OSError that a write or an fsync has met, if there was one."""

@@ -94,9 +94,10 @@ def chain(snapshot: RdbFile, state_id: str) -> Heads:
 
 
 def has_writes(snapshot: RdbFile, names: Sequence[str]) -> bool:
-    """Return whether the files of a chain have more than their fields. Raises OSError.
+    """Return whether the files of a chain have more than their first annotations.
 
-    A line that a power cut has torn counts, since it would swallow a command appended to it.
+    A line that a power cut has torn counts, since it would swallow a command appended to it. Raises
+    OSError.
     """
     if any(map(is_base, names)) or position_of(snapshot.disk, names) != UNWRITTEN:
         return True

@@ -69,15 +69,20 @@ class Journal:
     def __init__(
         self, saver: Saver, notes: Callable[[], dict[str, str]], on_change: Callable[[], None]
     ) -> None:
-        """``notes`` returns further fields for each new file; ``on_change`` follows the state."""
+        """Create a journal that is off.
+
+        ``notes`` returns further fields for each new file. ``on_change`` is called after each
+        change of the state.
+        """
         self._engine = saver.engine
         self._saver = saver
         self._notes = notes
         self._on_change = on_change
         self.feed = JournalFeed(saver.engine, saver.child)
         self.state = State.OFF
-        self._stamp = stamp.Stamp(ABSENT, 0, 0)  # of the snapshot that the journal continues
-        self._first_path = ""  # of the snapshot at the start
+        # The stamp identifies the snapshot file that the journal continues.
+        self._stamp = stamp.Stamp(ABSENT, 0, 0)
+        self._first_path = ""  # the path that the snapshot had when the server started
         self._is_left_to_aof = False  # An AOF has had every write since the start.
         self._next_check_ms = 0
 
@@ -129,7 +134,7 @@ class Journal:
             self._stop(self._state_on_resuming() if self.state is State.PAUSED else State.REWRITING)
 
     def _state_on_resuming(self) -> State:
-        """Return REWRITING, unless the snapshot has a new path, which may be that of a backup."""
+        """Return REWRITING, unless the snapshot has a new path, which may belong to a backup."""
         return State.REWRITING if self._chain.snapshot.path == self._first_path else State.PAUSED
 
     def _on_disk_error(self, error: OSError) -> None:
@@ -190,7 +195,11 @@ class Journal:
     # The start and the end
 
     def start(self, loaded: Iterable[str]) -> None:
-        """Follow the configuration from now on. The files ``loaded`` are in memory, or kept."""
+        """Follow the configuration from now on.
+
+        The journal may delete the files ``loaded``, because their writes are in memory or in the
+        folder ``kept``.
+        """
         engine = self._engine
         self._chain = Chain(self._saver.place(), self.feed)
         self._chain.own(loaded)
@@ -250,7 +259,7 @@ class Journal:
         self._chain.own(names)
 
     def expendable(self) -> list[tuple[Disk, list[str]]]:
-        """Return the files that give way on a full disk."""
+        """Return the files that may be deleted to free space on a full disk."""
         return self._chain.expendable()
 
     # Appending
@@ -287,7 +296,10 @@ class Journal:
             self.check_files()
 
     def check_files(self) -> None:
-        """Pause if somebody has deleted or replaced a file. Saving would undo their reset."""
+        """Pause if somebody has deleted or replaced a file.
+
+        That person may want to reset or restore the data, and a save would undo that.
+        """
         if self.state is not State.WRITING or self._saver.running or self._saver.child.has_spare:
             return  # A child process renames files, and on a full disk it deletes some.
         self._follow_folder()
@@ -351,14 +363,14 @@ class Journal:
     # Rewrites
 
     def is_rewrite_due(self) -> bool:
-        """Return whether the journal lacks writes, or has grown as an AOF that is rewritten."""
+        """Return whether the journal lacks writes, or has grown past the AOF's rewrite limit."""
         if self.state in (State.OFF, State.PAUSED) or self._saver.child.has_spare:
             return False
         growth = growth_past_limit(self._engine.config, self._chain.size, self._chain.base_bytes)
         return self.state is not State.WRITING or growth is not None
 
     def rewrite_in_background(self) -> None:
-        """Save the present state as the journal's base, in a child that yields to any other."""
+        """Save the present state as the journal's base, in a preemptible child process."""
         if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
         state_id = self.new_name()

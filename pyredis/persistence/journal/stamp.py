@@ -46,13 +46,16 @@ def write(snapshot: RdbFile, stamp: Stamp) -> None:
 
 
 def invalidate(snapshot: RdbFile) -> None:
-    """Note that a server has gone on without this journal, so none replays it. Raises OSError."""
+    """Note that a server has gone on without this journal, so that no start replays it.
+
+    Raises OSError.
+    """
     _write(snapshot, {_LEFT: "yes"})
 
 
 def _write(snapshot: RdbFile, fields: dict[str, str]) -> None:
     # The file is written in place, because a rename would set its change time. A stamp that a crash
-    # has torn counts as none.
+    # has torn is treated as missing.
     disk, name = snapshot.disk, stamp_name(snapshot)
     with contextlib.closing(disk.create(name)) as file:
         disk.copy_access(snapshot.name, name)

@@ -61,7 +61,7 @@ def is_valid_payload(payload: bytes, *, checks: bool = True, reads_newer: bool =
         return False
     if not checks or payload.endswith(_NO_CHECKSUM):
         return True
-    return crc64(payload) == 0  # the CRC of any data followed by its CRC
+    return crc64(payload) == 0  # Any data that is followed by its own CRC has the CRC 0.
 
 
 def restore(payload: bytes, limits: Limits, *, strict: bool = True) -> Value | None:

@@ -149,7 +149,7 @@ class Reader:
         self._run_offset = 0
         self._filled = 0  # keys read by the last call of _fill_run
         self._at = 0  # offset of the current record in the pending bytes
-        self._name: bytes | None = None  # of the key that is being read
+        self._name: bytes | None = None  # the name of the key that is being read
         self._prefixes = _NO_PREFIXES
         self._latest: tuple[bytes, Value | None] = b"", None  # the previous key, if not in _run
         self._member = b""  # KeyDB: the member whose expiration time comes next
