@@ -1,6 +1,17 @@
 """Keeps the data of replicas identical to that of their primary.
 
-docs/chapters/replication.md explains the terms. The first four files are the algorithm:
+docs/chapters/replication.md explains the stream, the backlog and the two kinds of resync. The
+problem for the code is that a link can break at any byte, and a server can change its role at any
+moment. All of it serves one invariant: two servers with the same replication ID and offset have
+applied the same writes of the stream. These rules maintain it:
+
+1. A replica's offset counts only complete commands and transactions.
+2. A replica forwards the stream unchanged, so its own replicas count the same bytes.
+3. A promoted replica takes a new replication ID, so different writes never share an ID and offset.
+4. A read-only replica stops at a command that fails, and asks for a full resync. A replica that
+   accepts writes or evicts keys differs from its primary by configuration, so it may go on.
+
+In reading order, of which the first four files are the algorithm:
 
     history.py               replication IDs and offsets; the rule for accepting a partial resync
     backlog.py               the end of the stream, kept for replicas that reconnect

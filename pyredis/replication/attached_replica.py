@@ -66,22 +66,25 @@ class AttachedReplica:
     def __init__(self, session: Session, monotonic_ms: int) -> None:
         self.session = session
         self.phase = Phase.NONE
-        self.port = 0  # its listening port
+        self.port = 0  # the port on which the replica listens
         self.announced_host = ""
         self.capabilities: set[str] = set()
         self.offers: dict[str, str] = {}  # the capabilities that concern the guard, by name
-        self.uses_sync = False  # it sent SYNC, so it has no offsets and never acknowledges
-        self.rdb_only = False  # a tool that wants the snapshot and no more
+        # The replica sent SYNC, so it has no offsets and never acknowledges.
+        self.uses_sync = False
+        self.rdb_only = False  # The client is a tool that wants the snapshot and no stream.
         self.snapshot_parts = ALL  # the parts of the snapshot that it requested
-        self.is_diskless = False  # its snapshot is diskless
+        self.is_diskless = False  # The replica's snapshot is sent without a file.
         self.acked_offset = 0
         self.fsynced_offset = 0
-        self.has_aof = False  # its last ACK had an FACK
+        self.has_aof = False  # The replica's last ACK also gave the offset on its disk (FACK).
         self.acked_ms = monotonic_ms
-        self.last_unsent_bytes = 0  # of its diskless snapshot, at the last check for timeouts
+        # So many bytes of the diskless snapshot were unsent at the last check for timeouts.
+        self.last_unsent_bytes = 0
         self.since_ms = monotonic_ms
-        self.starts_on_ack = False  # it has a diskless snapshot; its first ACK starts the stream
-        self.has_acked = False  # it has acknowledged, so it has the snapshot
+        # After a diskless snapshot, the replica's first ACK starts the stream.
+        self.starts_on_ack = False
+        self.has_acked = False  # The replica has sent an ACK, so it has the snapshot.
         self.buffered: list[bytes] = []
         self.buffered_bytes = 0
 

@@ -20,7 +20,7 @@ from collections.abc import Iterable, Mapping
 from enum import IntEnum
 from typing import Final, NamedTuple
 
-DEFAULT_WAIT_FACTOR: Final = 10  # times the failure timeout
+DEFAULT_WAIT_FACTOR: Final = 10  # By default, the wait lasts so many failure timeouts.
 DEFAULT_WAIT_MAX_MS: Final = 60_000
 
 
@@ -29,7 +29,7 @@ class Holding(IntEnum):
 
     HISTORY = 0  # the group's replication history, up to its offset
     OLD_DATA = 1  # keys of an earlier or unknown history: from an AOF, for example
-    EMPTY = 2  # no keys, and it has not synchronized since it started
+    EMPTY = 2  # The server has no keys, and has not synchronized since it started.
     FOREIGN = 3  # a copy of a server outside the group
 
 
@@ -38,13 +38,14 @@ class Copy(NamedTuple):
 
     name: str
     holding: Holding
-    offset: int  # in the group's history; it means nothing for any other holding
-    was_in_sync: bool = True  # it received the stream until the primary failed
-    has_restarted: bool = False  # and has not synchronized since: its files may lack writes
+    offset: int  # the offset in the group's history; it counts only with ``Holding.HISTORY``
+    was_in_sync: bool = True  # The server received the stream until the primary failed.
+    # The server has restarted and has not synchronized since, so its files may lack writes.
+    has_restarted: bool = False
 
     @property
     def defect(self) -> str:
-        """Why this copy is worth a wait for a better one, or "" if it is an ordinary replica."""
+        """Why a failover should wait for a better copy, or "" if this is an ordinary replica."""
         if self.holding is Holding.EMPTY:
             return "is empty"
         if self.holding is Holding.FOREIGN:
@@ -65,7 +66,7 @@ def rank(copies: Iterable[Copy]) -> list[Copy]:
     """Return the copies, the best first. They are given in the order in which Redis prefers them.
 
     That order stands among replicas that were in sync, so the operator's priority counts. It does
-    not favor one that had stopped earlier, for any cause, while another has more of the stream.
+    not favor a replica that had stopped earlier, for any cause, if another has more of the stream.
     """
     copies = list(copies)
     most = max((copy.offset for copy in copies if copy.holding is Holding.HISTORY), default=0)

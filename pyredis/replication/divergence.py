@@ -41,7 +41,7 @@ class Divergence:
     def __init__(self, engine: Engine, disk: Callable[[], Disk | None]) -> None:
         self._engine = engine
         self._disk = disk
-        self.error = ""  # the reply to that command
+        self.error = ""  # the error reply to the command that has failed
         self.next_repair_ms = 0  # the earliest time to request the next full sync
         self._sync_began_ms = 0
         engine.on_primary_error = self._on_error
@@ -82,7 +82,7 @@ class Divergence:
             if not self.is_detected:
                 self.error = error
                 self._update_marker(MARKER.create)
-            session.closing = "now"  # no further command of the stream runs
+            session.closing = "now"  # No further command of the stream may run.
 
     def on_sync_began(self) -> None:
         """Note that the primary has begun to produce a snapshot for this replica."""

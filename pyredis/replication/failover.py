@@ -35,7 +35,8 @@ class State(enum.Enum):
     IN_PROGRESS = "failover-in-progress"
 
 
-_NONE: Final = State.NONE  # read in every batch; the enum lookup would cost 0.25 microseconds
+# Every batch reads this, and a lookup in the enum would cost 0.25 microseconds.
+_NONE: Final = State.NONE
 
 
 class Failover:
@@ -47,7 +48,8 @@ class Failover:
         self._target: tuple[str, int] | None = None
         self._force = False
         self._end_ms: int | None = None
-        self._inherited: dict[str, tuple[int, bool]] = {}  # pauses at the end of the last one
+        # These are the pauses that were in effect when the last FAILOVER ended.
+        self._inherited: dict[str, tuple[int, bool]] = {}
 
     @property
     def active(self) -> bool:

@@ -112,7 +112,7 @@ class SnapshotReceiver:
     def abandon(self) -> None:
         """Discard an incomplete snapshot, because its link is closed."""
         if self.snapshot is not None and self.snapshot.loading is not None:
-            # The line begins like that of Redis, for which its tests wait.
+            # The line begins as Redis' line does, because Redis' tests wait for those words.
             self._engine.log("warning", "Internal error in RDB reading: the transfer is incomplete")
         self._close()
         self._announced = None

@@ -73,7 +73,7 @@ class IncomingSnapshot:
         self._output: Output | None = None
         self._disk: Disk | None = None  # the directory of the temporary file
         self.rdb_file: RdbFile | None = None  # the file, once it has been renamed
-        self.position: Position | None = None  # of the snapshot, if it is known
+        self.position: Position | None = None  # the snapshot's position, if it is known
         self._name = ""
         self._unsynced_bytes = 0
         self._is_complete = False
@@ -120,7 +120,8 @@ class IncomingSnapshot:
                 self._unsynced_bytes = 0
                 self._output.sync_in_background()
         except OSError as error:
-            self._loader.files.journal.pause(error.strerror or "")  # so that it can give way
+            # The files of a paused journal can all be deleted to free space.
+            self._loader.files.journal.pause(error.strerror or "")
             raise IncomingSnapshotError(
                 f"Cannot write the primary's snapshot to disk: {error.strerror}"
             ) from error
@@ -148,12 +149,14 @@ class IncomingSnapshot:
             return
         assert self._output is not None
         assert self._disk is not None
-        self._saver.supersede_background_save()  # what it saves is about to be replaced
+        self._saver.supersede_background_save()  # The data being saved is about to be replaced.
         try:
             output, self._output = self._output, None
             with contextlib.closing(output):
                 output.sync()
-            if output.sync_error is not None:  # of a background fsync; reported only once
+            # The system reports a failed fsync only once, so a failure in the background would not
+            # show in the fsync above.
+            if output.sync_error is not None:
                 raise output.sync_error
             file = self._disk.open(self._name)
         except OSError as error:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.sessions.session import Session
 
-_ANY_SIZE: Final = 1 << 62  # as the parser's limit on the length of an argument: no limit
+_ANY_SIZE: Final = 1 << 62  # As the parser's limit on an argument's length, this is no limit.
 _PIECE_COMMANDS: Final = 256  # about a millisecond of ordinary writes
 _PIECE_MIN_BYTES: Final = 8192
 
@@ -45,8 +45,9 @@ class IncomingStream:
         self.session: Session | None = None  # None while the link is down
         self.db_index = 0  # the database that the next session begins with
         self.is_behind = False  # ``apply`` has reached its deadline, and must be called again
-        self._incomplete: list[bytes] = []  # fed to the session, but not yet a complete unit
-        self._postponed: deque[bytes] = deque()  # received, but not yet fed
+        # These bytes were fed to the session, but are not yet a complete unit.
+        self._incomplete: list[bytes] = []
+        self._postponed: deque[bytes] = deque()  # bytes that the session has not been given yet
         self._incomplete_bytes = self._postponed_bytes = 0
         self._piece_bytes = _PIECE_MIN_BYTES  # how much the session gets at once
         self._open_multi: object = None  # the transaction with which ``_incomplete`` begins, if any

@@ -36,8 +36,10 @@ class PositionTracker:
         self._history = history
         self._has_stream = False
         self._position = UNWRITTEN
-        self._replid = ""  # of the writes that ``_position`` lacks, if there are any
-        self._offset = 0  # and of the last of them
+        # This is the replication ID of the latest writes, or "" if ``_position`` includes them
+        # already.
+        self._replid = ""
+        self._offset = 0  # the offset of the last of these writes
         self._dirty = 0  # the count of changes, when it was last compared
 
     def current(self) -> Position | None:
@@ -61,7 +63,10 @@ class PositionTracker:
             self._advance(self._history.offset - len(wire) + end)
 
     def note_write(self) -> None:
-        """Advance by a change that is not in the stream. The replication ID must be our own."""
+        """Advance by a change that is not in the stream.
+
+        The replication ID must be one that this server has chosen, and not its primary's ID.
+        """
         self._advance(self._history.offset)
 
     def _advance(self, offset: int) -> None:
@@ -86,7 +91,10 @@ class PositionTracker:
         return self._has_stream
 
     def _count_changes(self) -> None:
-        """Without a stream, count all changes since the last call as one. So they cost nothing."""
+        """Without a stream, count all changes since the last call as a single write.
+
+        The position then needs no work for each command.
+        """
         dirty = self._engine.ks.dirty
         if dirty != self._dirty and not self._has_stream and not self._engine.loading:
             self._history.offset += 1

@@ -58,7 +58,7 @@ class Guard(Protocol):
 class Primary:
     """The replicas of this server, and the producer of the replication stream that they receive."""
 
-    kind: FeedKind = "replicas"  # as a ``Feed``, which gets every write through ``take``
+    kind: FeedKind = "replicas"  # The engine passes every write to ``take``, as to any ``Feed``.
 
     def __init__(
         self,
@@ -80,7 +80,8 @@ class Primary:
 
         self.replicas: dict[Session, AttachedReplica] = {}
         self._online: list[Session] = []  # the replicas that are sent the stream at once
-        self._buffering: list[AttachedReplica] = []  # those that must load their snapshot first
+        # These replicas must load their snapshot before they are sent the stream.
+        self._buffering: list[AttachedReplica] = []
 
         self.reset_stats()
         engine.config.subscribe(("repl-backlog-size",), self._resize_backlog)

@@ -196,7 +196,7 @@ class Replica:
         self._why_no_full_sync = why_no_full_sync
         self.state = State.NONE
         self.is_suspended = False  # if True, no connection is attempted before the next ``follow``
-        self.is_held = False  # the link is not read, because the stream is behind
+        self.is_held = False  # The link is not read while the replica is behind with the stream.
         self.host = ""
         self.port = 0
         self.transfer = Transfer()  # the full sync in progress, or the last one
@@ -421,7 +421,7 @@ class Replica:
             self._on_established_link_lost(now_ms, reason)
             return
         if state is State.LOADING:
-            return  # We have the whole snapshot. ``loaded`` will handle the lost link.
+            return  # The snapshot is complete. ``loaded`` will handle the lost link.
         if state is State.CONNECTING:
             self._log("warning", f"Error condition on socket for SYNC: {reason}")
         elif state is State.TRANSFER:

@@ -39,8 +39,8 @@ class Transfer:
     __slots__ = ("_begun", "_held", "_mark", "received_bytes", "size")
 
     def __init__(self) -> None:
-        self.size = -1  # of the snapshot, if the primary has sent it
-        self.received_bytes = 0  # of the snapshot
+        self.size = -1  # the size of the snapshot; -1 unless the primary has announced it
+        self.received_bytes = 0  # the bytes of the snapshot that have arrived
         self._begun = False  # whether the header has been read
         self._mark = b""
         self._held = b""

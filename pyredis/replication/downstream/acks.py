@@ -35,7 +35,8 @@ class Acks:
         replica = self._primary.replicas.get(session)
         if replica is None:
             return
-        # Unlike Redis, we cap the offsets at our own. A larger one would confirm future writes.
+        # Unlike Redis, the primary caps the offsets at its own offset. A larger offset would
+        # confirm future writes.
         own_offset = self._primary.history.offset
         replica.acked_offset = max(replica.acked_offset, min(offset, own_offset))
         replica.has_aof = fsynced is not None

@@ -146,11 +146,12 @@ class Diskless:
         if not self.running:
             return
         if self._recipients():
-            self.pump()  # it may have been the one that all others waited for
+            self.pump()  # All other replicas may have been waiting for the lost replica.
             return
         self._child.watch_stream(None)
         self._pipe_ended = True
-        if self._succeeded is None:  # after its exit, a running child would be another one
+        # Once the child has exited, any running child belongs to another task.
+        if self._succeeded is None:
             self._engine.log(
                 "notice", "Diskless rdb transfer, last replica dropped, killing fork child."
             )

@@ -16,7 +16,7 @@ from pyredis.replication.attached_replica import Phase
 if TYPE_CHECKING:
     from pyredis.replication.primary import Primary
 
-PERIOD_MS: Final = 1000  # between two runs of the periodic tasks
+PERIOD_MS: Final = 1000  # the time between two runs of the periodic tasks
 PING: Final = encode_command((b"PING",))
 FAILOVER_PAUSE: Final = "failover"
 """The reason of the client pause during FAILOVER and CLUSTER FAILOVER. It also stops the pings."""

@@ -29,9 +29,10 @@ class GiveBack:
     def __init__(self, replication: Replication) -> None:
         self._replication = replication
         self._child = replication.saver.child
-        self._is_running = False  # the child's pipe is ours
-        self._has_child = False  # and the child has not exited
-        self.is_waiting = False  # for another child to end; no further one may start
+        self._is_running = False  # This object has started a child, and reads its pipe.
+        self._has_child = False  # That child has not exited yet.
+        # The copy waits for another child to end, and no further child may start meanwhile.
+        self.is_waiting = False
         replication.engine.cron_jobs.append(self._cron)
 
     def on_answer(self, line: bytes) -> None:
@@ -48,7 +49,7 @@ class GiveBack:
         """Send the next piece of the snapshot, as soon as the child has produced it."""
         replication, child = self._replication, self._child
         self.is_waiting = not self._is_running and bool(child.purpose or child.has_stream)
-        if self.is_waiting:  # The other child must yield, since the whole group is waiting.
+        if self.is_waiting:  # The other child is killed, since the whole group waits for this copy.
             if child.has_stream:
                 replication.primary.disconnect_all()
             child.kill()

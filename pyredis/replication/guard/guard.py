@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _IN_INFO: Final = {
     State.WAITING: "waiting",
     State.COPYING: "copying",
-    State.HOLDING: "holding",  # upon which Sentinel's ``best-copy`` promotes the replica
+    State.HOLDING: "holding",  # Sentinel's ``best-copy`` promotes the replica when it sees this.
 }
 EXPLANATIONS: Final[dict[str, str]] = {
     "waiting": f"waits up to {WAIT_MS // 1000} s for replicas that may have newer data",
@@ -33,9 +33,10 @@ EXPLANATIONS: Final[dict[str, str]] = {
 }
 """What a primary does in each state of INFO. The subject of the sentence is "startup-guard"."""
 
-# Sentinels, replicas and the cluster's tools need these, although a load would refuse them.
+# Sentinels, replicas and the cluster's tools need these commands, although a server that is loading
+# would refuse them.
 _ALWAYS_ALLOWED: Final = ("PING", "REPLICAOF", "SLAVEOF", "PSYNC", "SYNC", "CLUSTER")
-# A resharding would move a slot that these show as empty.
+# These commands must wait for the data, or a resharding would take a slot for empty and move it.
 _SLOT_READS: Final = ("CLUSTER COUNTKEYSINSLOT", "CLUSTER GETKEYSINSLOT")
 
 
@@ -49,11 +50,12 @@ class StartupGuard:
         self._machine = machine.Guard()
         self.recorder = Recorder(replication, loader)
         self.take_back = TakeBack(replication, loader, self._step)
-        self._unanswered: dict[str, AttachedReplica] = {}  # by name
+        # These are the replicas whose PSYNC has had no answer yet, by name.
+        self._unanswered: dict[str, AttachedReplica] = {}
         self._loaded = UNWRITTEN  # the position of the files, or of the last copy
-        self._seen_writes = 0  # ``_writes`` at that time
+        self._seen_writes = 0  # the value of ``_writes`` when it was last checked
         self._former_primary = ""  # see ``open_incomplete``
-        self._has_warned = False  # that persistence is off
+        self._has_warned = False  # The warning that persistence is off has been logged.
 
     # The start
 
@@ -72,8 +74,9 @@ class StartupGuard:
     def open_incomplete(self, former_primary: str = "") -> None:
         """Open the guard of a primary that knows that its files may lack writes.
 
-        If a full disk has kept it from recording its promotion, the record has neither replicas nor
-        a history. It then waits for ``former_primary``, which has become a replica, and trusts it.
+        If a full disk has kept the primary from recording its promotion, the record has neither
+        replicas nor a history. The primary then waits for ``former_primary``, which has become a
+        replica, and accepts any history from that server.
         """
         engine, recorder = self._engine, self.recorder
         if not (engine.config.startup_guard and self._replication.hooks.owns_data()):
@@ -107,7 +110,10 @@ class StartupGuard:
 
     @property
     def _writes(self) -> int:
-        """The count of changes that a copy must not undo. A cleanup is simply repeated after it."""
+        """The count of changes that a copy must not undo.
+
+        The server's own cleanups do not count, because it simply repeats them after the copy.
+        """
         return self._engine.ks.dirty - self._engine.ks.dirty_by_server
 
     def _cron(self) -> None:
@@ -119,7 +125,8 @@ class StartupGuard:
         """Pass an event to the state machine, and carry out its actions."""
         if isinstance(event, machine.CopyEnded) and event.ok:
             self._on_taken_back()
-        elif self._writes != self._seen_writes:  # Scripts and imports pass no gate.
+        # The writes of scripts and imports do not pass ``_admit``, so they are noticed here.
+        elif self._writes != self._seen_writes:
             self._seen_writes = self._writes
             self._step(machine.Wrote())
         before = self._machine.state
@@ -179,9 +186,10 @@ class StartupGuard:
     # Replicas
 
     def answer(self, replica: AttachedReplica, replid: str, offset: int) -> Reply:
-        """Return None to serve a replica that has ``offset`` bytes of a stream as usual.
+        """Answer the PSYNC of a replica that has ``offset`` bytes of the stream ``replid``.
 
-        Otherwise it gets another answer, now or later. Raises Error if a tool has to wait.
+        None means that the replica is served as usual. Otherwise the guard answers it, now or
+        later. Raises Error if the caller is a tool, such as a backup program, and has to wait.
         """
         if self._machine.state is not State.CLOSED:
             self._step(Tick())
@@ -205,7 +213,7 @@ class StartupGuard:
         offer = offer_of(replica.offers, (replid, offset), loaded=self._loaded, recorded=recorded)
         present = replication.saver.position() or UNWRITTEN
         if offer is not None and present.contains(offer.position):
-            offer = None  # It has got that from this process.
+            offer = None  # The replica has nothing that this primary lacks by now.
         return machine.Asked(replica.name, offer)
 
     def on_disconnect(self, session: Session) -> None:

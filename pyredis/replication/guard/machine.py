@@ -1,14 +1,15 @@
 """The guard's state machine. It has no sockets, clock, disk or dataset.
 
-A primary that knows its files to be incomplete asks which of its replicas has the most, and copies
-that replica before it serves anybody. ``TRANSITIONS`` has every change of state.
+A primary that knows its files to be incomplete finds the replica with the most data, and copies
+that replica before it serves anybody. A replica has an *offer* if it has data that the primary has
+lost (``offers.py``). ``TRANSITIONS`` has every change of state.
 
     state      clients    replicas
     CLOSED     served     served; the guard has ended, or has never begun
     WAITING    paused     refused, while their offers are compared
     COPYING    refused    refused, while the best offer is copied
     HOLDING    refused    refused; the copy has failed, and a failover may promote that replica
-    WATCHING   served     served, unless a late one has an offer
+    WATCHING   served     served, unless a late replica has an offer
 
 These invariants hold:
 
@@ -27,7 +28,7 @@ from pyredis.replication.guard.offers import Offer
 
 # A replica that is refused asks again every second.
 WAIT_MS: Final = 4000
-OTHERS_MS: Final = 1500  # after an offer that was not awaited, for better ones
+OTHERS_MS: Final = 1500  # After a late offer, other replicas get this long to make a better offer.
 
 
 class State(Enum):
@@ -44,9 +45,9 @@ class Trigger(Enum):
     """The events that change the state."""
 
     LOSS = auto()  # The files are incomplete, and the record names replicas.
-    LOSS_ALONE = auto()  # The files are incomplete, and the record names none.
-    OFFER_CHOSEN = auto()  # All replicas have asked, or the time is up, and one has more data.
-    NO_OFFER = auto()  # The same, but none has more data.
+    LOSS_ALONE = auto()  # The files are incomplete, and the record names no replica.
+    OFFER_CHOSEN = auto()  # The wait for the replicas is over, and a replica has more data.
+    NO_OFFER = auto()  # The wait for the replicas is over, and no replica has more data.
     LATE_OFFER = auto()  # A replica with more data has asked after the wait.
     COPY_DONE = auto()
     COPY_FAILED = auto()  # This includes ``repl-timeout`` without progress.
@@ -73,7 +74,7 @@ class Asked(NamedTuple):
     """A replica has sent PSYNC."""
 
     replica: str
-    offer: Offer | None = None  # if it has data that this primary has lost
+    offer: Offer | None = None  # None unless the replica has data that this primary has lost
 
 
 class Left(NamedTuple):
@@ -138,7 +139,7 @@ class Guard:
         self.state, self.deadline_ms = TRANSITIONS[self.state][trigger], deadline_ms
 
     def open(self, now_ms: int, replicas: set[str]) -> None:
-        """Begin after a start with incomplete files. ``replicas`` are those of the record."""
+        """Begin after a start with incomplete files. The record names the ``replicas``."""
         if replicas:
             self._awaited = set(replicas)
             self._fire(Trigger.LOSS, now_ms + WAIT_MS)
@@ -186,7 +187,7 @@ class Guard:
         actions: list[Action] = []
         best = self._best
         if best is not None and best.replica == asked.replica:
-            best = self._best = None  # It has connected again.
+            best = self._best = None  # The replica has connected again, so its old offer is void.
         if asked.offer is not None and (best is None or asked.offer > best.offer):
             actions += [] if best is None else [Refuse(best.replica)]
             self._best = Copy(asked.replica, asked.offer)

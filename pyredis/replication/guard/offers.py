@@ -1,11 +1,11 @@
 """What a replica says about its data, and whether a restarted primary has lost that data.
 
 A replica adds a word to ``REPLCONF capa``, which Redis ignores. It states the replica's position,
-or that of a new server if the replica has nothing to offer:
+or a new server's position if the replica has nothing to offer:
 
     position=5120:9f3c11aa
 
-Of Redis, a primary knows only the replication ID and the offset in its PSYNC.
+A Redis replica adds no such word, so the primary has only the ID and the offset in its PSYNC.
 """
 
 from collections.abc import Mapping
@@ -25,7 +25,10 @@ class Offer(NamedTuple):
 
 
 def stated_position(words: Mapping[str, str]) -> Position | None:
-    """Return the position among a replica's words. Without one, it cannot send its snapshot."""
+    """Return the position among a replica's words of ``REPLCONF capa``, or None.
+
+    A replica that states no position cannot send its snapshot, so the primary must fetch it.
+    """
     return parse(words.get(POSITION, ""))
 
 

@@ -2,14 +2,16 @@
 
 It is a small file in ``dir``, such as ``replication-6379.json.rdb``. The name has the port, since
 servers may share a directory, and the ending by which people ignore and delete Redis' data. A
-primary without a record is a new server. Each line is a version in JSON, and the last complete one
-counts. Appending needs no blocking fsync, as replacing the file does, so a slow disk cannot delay a
-failover.
+primary without a record is a new server. Each line is a version of the record in JSON, and the last
+complete line counts. Unlike replacing the file, appending needs no blocking fsync, so a slow disk
+cannot delay a failover.
 
 A last line such as ``complete 6f1c...`` says that the data files have every write, unless the
-machine has booted since; that is its boot ID. After an orderly stop it is ``complete stopped``.
+machine has booted since then, which the boot ID in the line shows. After an orderly stop, the line
+is ``complete stopped``.
 Removing that line needs no space, so it works when a full disk makes the files incomplete. If a
-primary's stop cannot be recorded, the file is emptied, which means the same.
+primary's stop cannot be recorded, the file is emptied, and an empty file stands for
+``complete stopped``.
 """
 
 from contextlib import closing, suppress
@@ -33,11 +35,13 @@ _REPLACE_AT_BYTES: Final = 16_000
 class Record(NamedTuple):
     """The facts in the file. Lists have spaces between their items."""
 
-    primary: str = ""  # of a replica: the address from which its data has come
-    replicas: str = ""  # of a primary: the addresses of those that it has had lately
-    history: str = ""  # of a primary: a position that contains every state that they can have
-    snapshots: str = ""  # the names of the snapshot and of a coming one; "" if unknown
-    modified: str = ""  # the modification time of the snapshot, unless one is coming
+    primary: str = ""  # A replica records the address from which its data has come.
+    replicas: str = ""  # A primary records the addresses of the replicas that it has had lately.
+    history: str = ""  # A primary records a position that contains all that its replicas can have.
+    # These are the IDs of the snapshot on disk and of a snapshot being saved, or "" if they are
+    # unknown.
+    snapshots: str = ""
+    modified: str = ""  # the modification time of the snapshot; "" if a save may replace that file
     complete: str = ""  # a boot ID or ``STOPPED``; "" if the files may lack writes
 
     @property
@@ -47,7 +51,7 @@ class Record(NamedTuple):
 
 
 def _parse(text: bytes) -> Record:
-    """Return the last whole version. Raises ValueError, TypeError or RecursionError."""
+    """Return the last complete version. Raises ValueError, TypeError or RecursionError."""
     if not text:
         return Record(complete=STOPPED)
     # A power cut can leave zeros in place of the last bytes. It can also tear a line, as can a full

@@ -1,4 +1,4 @@
-"""Keeps the record (``record.py``) up to date, and reads from it what the files are worth."""
+"""Keeps the record (``record.py``) up to date, and tells from it whether the files lack writes."""
 
 from typing import TYPE_CHECKING, Final
 
@@ -14,7 +14,7 @@ RECENT_MS: Final = 60_000  # how long a replica that has left stays in the recor
 
 
 class Recorder:
-    """The record of one server. A server that has never had a replica or a primary has none."""
+    """The record of one server. A server gets a record when it first has a replica or a primary."""
 
     def __init__(self, replication: Replication, loader: DataLoader) -> None:
         self._replication = replication
@@ -22,10 +22,11 @@ class Recorder:
         self._loader = loader
         self._file = RecordFile(replication.saver)
         self._is_running = False
-        self._seen_ms: dict[str, int] = {}  # by replica: when it was last attached
+        self._seen_ms: dict[str, int] = {}  # when each replica was last attached
         self._source = ""  # the address from which this replica's data has come
         self.before: Record | None = None  # what the last process has recorded
-        self._lacks_data = False  # the loss that ``before`` tells of is not settled yet
+        # The files may lack writes, and a replica may still bring them back.
+        self._lacks_data = False
         self._unserved: set[str] = set()  # the replicas of ``before`` that may have more data
         self._awaited = ""  # the replicas for which a further start has to wait, too
 
@@ -35,7 +36,8 @@ class Recorder:
         self._file.load()
         self.before, self._is_running = self._file.record, True
         self._unserved = set((self.before or Record()).replicas.split())
-        # Nothing updates the file of a cache's last full sync. It would revive deleted keys.
+        # Without persistence, nothing updates the RDB file of the last full sync. Offering its data
+        # to a primary would revive deleted keys.
         if self.before is not None and (config.save or config.appendonly):
             self._source = self.before.primary
         self._loader.files.on_change.append(self.update)
@@ -53,7 +55,8 @@ class Recorder:
         if before.complete == self._engine.host.boot_id and not loader.is_damaged:
             return False
         if before.complete and not loader.has_found_log:
-            return False  # No power cut removes a whole journal or AOF.
+            # A power cut removes no entire journal or AOF, so somebody has deleted it.
+            return False
         if before.modified not in ("", loader.files.modified):
             return False  # Somebody has restored a snapshot, perhaps one with the same content.
         return not before.snapshots or loader.files.snapshots[0] in before.snapshots.split()
@@ -88,7 +91,7 @@ class Recorder:
         self._lacks_data = False
 
     def on_served(self, replica: str) -> None:
-        """Note that a replica follows this primary. After the last one, nothing can come back."""
+        """Note that a replica follows this primary. When all do, no lost write can come back."""
         self._unserved.discard(replica)
         self._lacks_data = self._lacks_data and bool(self._unserved)
 

@@ -36,14 +36,14 @@ class TakeBack:
         loader: DataLoader,
         report: Callable[[Progress | CopyEnded], None],
     ) -> None:
-        """``report`` gets the progress and the result, upon which it has to call ``stop``."""
+        """``report`` gets the progress and the result. After the result, it must call ``stop``."""
         self._replication = replication
         self._engine = replication.engine
         self._loader = loader
         self._report = report
         self._loading: Loading | None = None
         self.source: AttachedReplica | None = None  # None unless a copy is in progress
-        self.position = UNWRITTEN  # of the source's data
+        self.position = UNWRITTEN  # the position of the source's data
         self.taken_from = ""  # the source of the last copy that has succeeded
 
     def begin(self, replica: AttachedReplica, position: Position) -> None:
@@ -78,7 +78,7 @@ class TakeBack:
         return NO_REPLY if self.source is None else Simple(REQUEST)
 
     def on_effect(self, effect: Effect) -> None:
-        """Handle an output of the link to a Redis replica, or its like."""
+        """Handle an output of the link to a Redis replica, or a piece from a pyredis replica."""
         if (loading := self._loading) is None:
             return
         try:
@@ -88,7 +88,9 @@ class TakeBack:
                     loading.feed(effect.data)
                     self._report(Progress())
                 case SnapshotEnd():
-                    self._report(Progress())  # upon which a write in the meantime ends the copy
+                    # This report makes the guard check for writes, and end the copy if there was
+                    # any.
+                    self._report(Progress())
                     if self.source is not None:
                         self._install(loading)
                 case Continue():
@@ -104,7 +106,7 @@ class TakeBack:
             self._fail("the connection was closed")
 
     def _install(self, loading: Loading) -> None:
-        """Replace our data, and continue the history of the snapshot. Raises LoadError."""
+        """Replace the primary's data, and continue the snapshot's history. Raises LoadError."""
         replication = self._replication
         assert self.source is not None
         dataset = self._loader.install_dataset(loading)
@@ -122,7 +124,7 @@ class TakeBack:
         replication.hooks.on_taken_back()
 
     def _fail(self, reason: str) -> None:
-        """End the copy without a result. Our own data is unchanged."""
+        """End the copy without a result. The primary's own data is unchanged."""
         assert self.source is not None
         self._engine.log("warning", f"startup-guard cannot copy {self.source.name}: {reason}")
         self._report(CopyEnded(ok=False))
