@@ -1,6 +1,18 @@
 """Raft: a group of servers that loses no acknowledged write.
 
-docs/chapters/raft.md explains the algorithm. In reading order:
+docs/chapters/raft.md explains the algorithm. The problem for the code is to put the paper's rules
+under a server that runs each command at once, while the rules stay as short as in the paper. So the
+rules do no I/O and know nothing of Redis. They return actions, which a *driver* in ``server/``
+performs. The driver keeps these invariants:
+
+1. A changed term, vote or log is on the disk before a request or reply that depends on it leaves.
+2. The leader's reply about the data leaves only when the writes that it reflects are committed,
+   and a majority has confirmed that this member still leads.
+3. A follower applies only committed entries. A leader's data can be ahead of the commit, so a
+   leader that is deposed in that state builds its data anew.
+4. An entry holds the effects of commands, so applying it depends on neither time nor chance.
+
+In reading order:
 
     rules.py                 the algorithm: Figure 2 of the paper
     messages.py              its requests and replies

@@ -67,7 +67,7 @@ class LeaderMissed(Decision):
 class PreVoteStarted(Decision):
     """The election timer has run out, and the member asks whether it could win."""
 
-    term: int  # that it would start
+    term: int  # the term that the member would start
 
     def __str__(self) -> str:
         return f"asks whether it could win term {self.term}"
@@ -109,7 +109,7 @@ class VoteGranted(Decision):
 class VoteRefused(Decision):
     """The member has refused a vote."""
 
-    term: int  # of the request
+    term: int  # the term of the request
     candidate: str
     reason: Refusal
 
@@ -122,7 +122,7 @@ class Elected(Decision):
     """The member has won an election."""
 
     term: int
-    voters: tuple[str, ...]  # including itself
+    voters: tuple[str, ...]  # the members that voted for the leader, including itself
 
     def __str__(self) -> str:
         return f"leads term {self.term}, with the votes of {', '.join(self.voters)}"
@@ -213,7 +213,7 @@ class RollbackNoticed(Decision):
     """The leader has found that a follower lacks entries that it has acknowledged."""
 
     follower: str
-    match_index: int  # the last of these entries
+    match_index: int  # the index of the last of these entries
 
     def __str__(self) -> str:
         lack = f"its log has gone back, and lacks the acknowledged entry {self.match_index}"

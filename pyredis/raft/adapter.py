@@ -89,7 +89,9 @@ class Adapter(Raft, ABC):
         for name in _ASSIGNABLE:
             if getattr(self, name) != getattr(self._reported, name):
                 assignments[name] = getattr(self, name)
-        if self.next_index:  # It is never copied back, so it has only what the driver has set.
+        # ``next_index`` is never copied back from the rules, so it has only what the driver has
+        # set.
+        if self.next_index:
             assignments["next_index"] = self.next_index
             self.next_index = {}
         return assignments

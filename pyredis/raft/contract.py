@@ -39,7 +39,7 @@ Method = Literal[
 """The methods that a driver calls."""
 METHODS: Final[tuple[Method, ...]] = get_args(Method)
 
-_NUMBER_LIMIT: Final = 1 << 63  # of the wire format
+_NUMBER_LIMIT: Final = 1 << 63  # The wire format has only numbers below this limit.
 
 
 class ContractError(Exception):

@@ -7,7 +7,8 @@ from typing import Final
 from pyredis.raft.messages import Entry
 
 MESSAGE_MAX_BYTES: Final = 256 << 10
-_ENTRY_BYTES: Final = 64  # what an entry counts besides its command, so that tiny ones count too
+# Each entry counts so many bytes besides its command, so that tiny entries count too.
+_ENTRY_BYTES: Final = 64
 
 
 class Log:
@@ -20,12 +21,13 @@ class Log:
     def __init__(self, snapshot_index: int = 0, snapshot_term: int = 0) -> None:
         self.snapshot_index = snapshot_index
         self.snapshot_term = snapshot_term
-        self.base_index = snapshot_index  # of the entry before the first one that is kept
+        # This is the index of the entry that precedes the first entry in this log.
+        self.base_index = snapshot_index
         self._base_term = snapshot_term
         self.last_index = snapshot_index  # 0 if there has never been an entry
         self._entries: list[Entry] = []
         self._total_bytes = [0]  # the running total before the first entry, and after each
-        self._changed_index = snapshot_index + 1  # the first change that is not saved
+        self._changed_index = snapshot_index + 1  # the index of the first unsaved change
 
     def __getitem__(self, index: int) -> Entry:
         """Return the entry at an index. Raises IndexError if the log does not hold it."""

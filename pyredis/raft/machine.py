@@ -84,7 +84,7 @@ class Machine:
             if self.recovery.phase is Phase.RECOVERED:
                 self.pre_voting.on_election_timeout()
             else:
-                raft.become_follower()  # It only forgets the silent leader.
+                raft.become_follower()  # This only makes the member forget the silent leader.
                 raft.reset_election_timer()
         self._observe_role()
 
@@ -120,7 +120,8 @@ class Machine:
         assert isinstance(request, messages.RequestVote)
         vote = raft.on_request_vote(request)
         if vote.vote_granted:
-            self.pre_voting.end_round()  # Otherwise it might depose the member that it has elected.
+            # This member's own pre-vote could depose the candidate that it has just voted for.
+            self.pre_voting.end_round()
         return vote
 
     def _answer_leader(self, request: _FromLeader) -> Reply:

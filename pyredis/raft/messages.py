@@ -22,8 +22,8 @@ class AppendEntries(NamedTuple):
 
     term: int
     leader_id: str
-    prev_log_index: int  # of the entry that precedes the new ones
-    prev_log_term: int  # of that entry
+    prev_log_index: int  # the index of the entry that precedes the new entries
+    prev_log_term: int  # the term of that entry
     entries: tuple[Entry, ...]
     leader_commit: int  # the leader's commit index
 
@@ -73,7 +73,7 @@ class InstallSnapshot(NamedTuple):
     last_included_term: int
     offset: int
     data: bytes
-    done: bool  # this is the last part
+    done: bool  # This is the last part of the snapshot.
 
 
 class InstallSnapshotReply(NamedTuple):
@@ -81,7 +81,8 @@ class InstallSnapshotReply(NamedTuple):
 
     term: int
     is_installed: bool
-    next_offset: int = 0  # otherwise, the part that the follower needs next
+    # If the snapshot is not complete yet, this is where the follower needs the next part to begin.
+    next_offset: int = 0
 
 
 class TimeoutNow(NamedTuple):

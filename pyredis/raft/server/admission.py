@@ -61,7 +61,7 @@ class Admission:
             return None
         if not service.machine.leading_term:
             if service.is_paused and service.machine.transfer.is_active and not session.in_script:
-                return POSTPONED  # The refusal is to name the successor.
+                return POSTPONED  # The command waits, so that its refusal can name the next leader.
             return self._on_follower(session, flags_of(engine, session, entry, argv))
         # A blocked command that only reads would start anew after a pause, with its whole timeout.
         is_waiting = session.blocked is not None and not (session.postponed or entry.write)

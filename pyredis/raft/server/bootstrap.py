@@ -39,7 +39,7 @@ class Source:
     """Data that has been loaded into a server without sockets or files."""
 
     node: DataNode
-    warnings: tuple[str, ...]  # from the loading, such as about data that was left out
+    warnings: tuple[str, ...]  # what the loader has warned of, such as data that was left out
     written_s: int | None = None  # the Unix time at which an RDB file was written, if it says so
 
     @property

@@ -70,13 +70,13 @@ class FormerClients:
         if first_ms is None:
             self._first_refusal_ms[session] = engine.monotonic_ms
         elif engine.monotonic_ms - first_ms > limit_ms:
-            # Closing it now would leave the rest of a pipeline without replies.
+            # Closing the connection now would leave the rest of a pipeline without replies.
             self._to_close[session] = None
 
     def _close_answered(self) -> None:
         sessions, self._to_close = self._to_close, {}
         for session in sessions:
-            # Otherwise its next refusal brings it here again.
+            # A session that is still busy stays open. Its next refusal brings it here again.
             if not (session.has_input or session.held_bytes or session.blocked):
                 self._engine.close(session)
 

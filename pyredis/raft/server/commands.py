@@ -163,7 +163,7 @@ def _debug(handler: Handler) -> Handler:
         if name.upper() in _DEBUG_WRITES:
             raise Error(b"ERR DEBUG %b would change the data outside Raft's log" % name.upper())
         if name.upper() == b"SLEEP":
-            ctx.node.long_batches.freeze()  # Its purpose is to imitate a frozen server.
+            ctx.node.long_batches.freeze()  # The command's purpose is to imitate a frozen server.
         return handler(ctx, name, *arguments)
 
     return debug
@@ -177,7 +177,7 @@ def _scan(handler: Handler) -> Handler:
     """
 
     def scan(ctx: RaftContext, *arguments: bytes) -> Any:
-        at = 0 if ctx.argv[0].upper() == b"SCAN" else 1  # The others begin with a key.
+        at = 0 if ctx.argv[0].upper() == b"SCAN" else 1  # The other scans begin with a key.
         own_mark = _cursor_mark(ctx)
         position, mark = divmod(parse_cursor(arguments[at]), _CURSOR_MARKS)
         if mark != own_mark:

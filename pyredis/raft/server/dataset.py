@@ -42,7 +42,7 @@ _CHILD_TITLE: Final = "redis-raft-snapshot"
 class Effects:
     """The feed of a leader: what its commands have changed since the last entry."""
 
-    kind: FeedKind = "replicas"  # so that it also gets PUBLISH
+    kind: FeedKind = "replicas"  # A feed of this kind also gets PUBLISH.
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
@@ -101,14 +101,15 @@ class Dataset:
         self._stream = IncomingStream(self._engine)
         self._engine.on_primary_error = self._on_error
         self._loading: Loading | None = None
-        self._rebuilt_term = 0  # of the log's last entry at the last ``rebuild``
-        self._rebuilt_index = 0  # of that entry
+        self._rebuilt_term = 0  # the term of the log's last entry at the last ``rebuild``
+        self._rebuilt_index = 0  # the index of that entry
         self.rebuilt_ms = 0  # the wall time of the last ``rebuild``
         self._snapshot_retry_ms = 0
         self.is_rebuilding = False  # the data lacks committed entries from before the ``rebuild``
         self.failure = ""  # why this member has stopped, if it has
         self.applied_index = 0  # the last entry whose effects the data has
-        self.is_snapshot_wanted = False  # by a client, whatever the size of the log
+        # A client has asked for a snapshot, whatever the log's size.
+        self.is_snapshot_wanted = False
 
     @property
     def is_loading(self) -> bool:
@@ -135,7 +136,8 @@ class Dataset:
             except OSError as error:
                 self.stop(f"cannot open its snapshot: {error.strerror}")
             self._loader.set_loading(self._loading)
-        elif engine.ks.dirty:  # Every change counts there, also that of a function.
+        # ``dirty`` counts every change, including a change to a function library.
+        elif engine.ks.dirty:
             with engine.replacing_data():
                 for db in engine.ks.dbs:
                     db.clear()
@@ -176,7 +178,8 @@ class Dataset:
             self.stop(f"cannot load its snapshot: {' '.join(str(error).splitlines())}")
             return False
         if loaded.lost or loaded.skipped_keys:
-            # A single server may go on without them, but later entries can depend on any part.
+            # A single server may go on without the skipped data, but here later entries can depend
+            # on any part of the snapshot.
             skipped = "; ".join(sorted(loaded.lost)) or "keys that are empty collections"
             self.stop(f"cannot load a part of its snapshot: {skipped}")
             return False
@@ -210,7 +213,7 @@ class Dataset:
         error = reply.text.decode("utf-8", "backslashreplace")
         index = self.applied_index
         if command == "select":
-            # Skipping it would put the writes that follow into another database.
+            # Skipping the SELECT would put the writes that follow into another database.
             count = self._engine.config.databases
             reason = f"has only {count} databases, but entry {index} needs more: raise 'databases'"
             self.stop(reason, advice="All members need the same number.")
@@ -252,7 +255,8 @@ class Dataset:
         # A member that is catching up would take one snapshot after another.
         is_worthwhile = self.applied_index >= commit_index > log.snapshot_index
         if is_worthwhile and not self.is_snapshot_wanted:
-            # The entries that stay are written again, so wait for the commit of a huge one.
+            # The entries that stay in the log are written again, so a huge entry should be
+            # committed first.
             kept_bytes = log.bytes_after(self.applied_index)
             is_worthwhile = 2 * kept_bytes <= log.bytes_after(log.snapshot_index)
         return (is_worthwhile or is_damaged) and engine.monotonic_ms >= self._snapshot_retry_ms
@@ -266,7 +270,7 @@ class Dataset:
             self._storage.scrubber.step(self._engine.monotonic_ms)
 
     def repair_before_exit(self) -> None:
-        """Verify the snapshot, and write it anew if need be. The data must be the committed one."""
+        """Verify the snapshot, and write it anew if need be. The data must all be committed."""
         if self.is_loading or not self._log.snapshot_index:
             return
         self._storage.scrubber.read_all()
@@ -286,7 +290,7 @@ class Dataset:
             if not end.succeeded:
                 self._storage.remove(self._temporary_name)
                 self._postpone_snapshot("its child process has failed")
-            elif index >= self._log.snapshot_index:  # The leader may have sent a later one.
+            elif index >= self._log.snapshot_index:  # The leader may have sent a later snapshot.
                 self._adopt_snapshot(index, term)
 
         self.is_snapshot_wanted = False

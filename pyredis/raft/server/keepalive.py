@@ -51,7 +51,7 @@ class _Arrival:
 
     peer: str
     report_ms: int | None = None  # the earliest time of the next report; None between requests
-    received_bytes: int = 0  # on the connection, at the last report
+    received_bytes: int = 0  # the bytes that the connection had received at the last report
 
 
 class LongRequests:

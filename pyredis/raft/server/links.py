@@ -161,19 +161,20 @@ class Link:
         self._engine = engine
         self._machine = machine
         self._origins = origins
-        self._introduced_term = 0  # in which this connection has carried the lineage of a leader
+        # This is the term in which this connection has carried the lineage of a leader.
+        self._introduced_term = 0
         self.peer = peer
         self._actions = actions
         self._name, self.port = host_and_port(peer)
-        self._host = self._name  # to connect to: the name, or ``_known_address``
+        self._host = self._name  # the host to connect to: the name, or ``_known_address``
         self._address = ""  # the IP address of the current connection
         self._known_address = ""  # the IP address at which the peer has last accepted a login
-        self.number = 0  # of the link; 0 while there is none
+        self.number = 0  # the number of the link; 0 while there is no link
         self.error = ""  # the last failure, until a request succeeds
-        self.is_refused = False  # that failure was a reply of the peer, not a fault of the network
+        self.is_refused = False  # That failure was a reply of the peer, not a fault of the network.
         self._reader = ReplyReader()
-        self._known_reply: _KnownReply | None = None  # the last input, if it was a whole reply
-        self._login_replies = 0  # how many must arrive before requests may be sent
+        self._known_reply: _KnownReply | None = None  # the last input, if it was exactly one reply
+        self._login_replies = 0  # the replies that must arrive before requests may be sent
         self._in_flight: Call | None = None
         self._waiting: Request | None = None
         self._waiting_until_ms = 0
@@ -240,7 +241,8 @@ class Link:
             self.close("no reply within an election timeout")
         if not self.number:
             if now_ms >= self._waiting_until_ms:
-                self._waiting = None  # If it still matters, a timer of the rules has repeated it.
+                # If the request still matters, a timer of the rules has repeated it.
+                self._waiting = None
             if now_ms >= self._connect_ms():
                 self._connect(new_number())
         elif self._waiting is not None and self._in_flight is None and not self._login_replies:

@@ -166,7 +166,7 @@ class RaftNode(DataNode):
             self.handover.start(target=None, force=False, timeout_ms=None)
 
     def prepare_exit(self, wanted: ShutdownOptions) -> int:
-        """Write the RDB file if that is configured, unless the data is not the committed one.
+        """Write the RDB file if that is configured, unless the data has uncommitted writes.
 
         Raises Error if the server must not exit, because a required save is impossible or fails.
         """
@@ -213,7 +213,7 @@ class RaftKind(NodeKind[RaftNode]):
         return node
 
     def _find_self(self, config: Config) -> str:
-        """Return the one of ``raft-nodes`` that is this server."""
+        """Return the address in ``raft-nodes`` that belongs to this server."""
         port_name = "tls-port" if config.tls_replication else "port"
         own_port = config.replica_announce_port or int(config.show(port_name))
         found = [member for member in config.raft_nodes if host_and_port(member)[1] == own_port]

@@ -170,7 +170,7 @@ class RaftServer(DataServer):
         return bool(self.node.service.machine.leading_term)
 
     def _on_child(self, title: str) -> None:
-        self._lock.close()  # or the lock would outlive the server
+        self._lock.close()  # Otherwise the lock would outlive the server.
         super()._on_child(title)
 
     def metric_sources(self) -> list[Source]:

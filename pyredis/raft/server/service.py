@@ -96,16 +96,17 @@ class Service(StateMachineComponent):
         self.group_id = notes.group_id
         self.is_started = False
         self.is_serving = False  # This member leads, and has applied all entries of earlier terms.
-        self.is_paused = False  # It leads or hands over, and commands that use the data must wait.
+        # This member leads or hands over, and commands that use the data must wait.
+        self.is_paused = False
         self.on_leader_change: list[Callable[[], None]] = []
         self._node = node
         self._link_numbers = count(1).__next__
-        self._leading_term = 0  # that of the state machine, at the last ``finish_step``
-        self._leader_id: str | None = None  # likewise
-        self._opening_index = 0  # of this leader's first entry
-        self._own_commit_index = 0  # the last that this member has committed as the leader
+        self._leading_term = 0  # the state machine's ``leading_term`` at the last ``finish_step``
+        self._leader_id: str | None = None  # the state machine's leader at that time
+        self._opening_index = 0  # the index of this leader's first entry
+        self._own_commit_index = 0  # the last index that this member has committed as the leader
         self._is_settling = False  # see ``settle``
-        self._must_rebuild = False  # once the script that is running has ended
+        self._must_rebuild = False  # The data must be rebuilt once the running script has ended.
         self._disk_retry_ms = 0
         self._batch_gap_max_ms = 2 * interval_ms  # A longer time between two batches is a stall.
         self._next_batch_ms = NEVER
@@ -153,7 +154,10 @@ class Service(StateMachineComponent):
         return reply
 
     def _check_lineage(self, request: Request, lineage: Lineage) -> None:
-        """Raise Error if the sender's log has forked from ours. If it leads, stop this member."""
+        """Raise Error if the sender's log has forked from this member's log.
+
+        If the sender is the leader, also stop this member.
+        """
         self.raft.now_ms = self.engine.monotonic_ms
         try:
             if isinstance(request, AppendEntries | InstallSnapshot):
@@ -185,7 +189,7 @@ class Service(StateMachineComponent):
             (request, round_), reply = answered
             self.machine.on_reply(self.engine.monotonic_ms, link.peer, request, reply, round_)
             self.finish_step()
-            self.engine.unblocker.ack_received = True  # for clients in WAIT
+            self.engine.unblocker.ack_received = True  # Clients in WAIT are checked again.
         elif link.is_refused and not link.number and link.peer in self.machine.snapshots.sending:
             self.machine.snapshots.stop(link.peer)  # The next attempt uses the latest snapshot.
 
@@ -255,8 +259,9 @@ class Service(StateMachineComponent):
         if has_led:
             self._leave_office()
         if self.machine.leading_term:
-            # Only an entry of its own term tells a leader which entries are committed (8). It also
-            # makes sure that none of its commands depends on an entry that is lost later.
+            # Only an entry of its own term tells a leader which entries are committed (section 8 of
+            # the paper). That entry also ensures that no command of the leader depends on an
+            # entry that is lost later.
             self._opening_index = self.raft.log.last_index + 1
             self.machine.replicate(self.engine.monotonic_ms, self._opening_command())
             self._pause()
@@ -335,7 +340,8 @@ class Service(StateMachineComponent):
 
     def _must_pause(self) -> bool:
         if self.machine.transfer.is_active:
-            return True  # That lasts until the next leader is known, so that refusals can name it.
+            # The pause lasts until the next leader is known, so that refusals can name that leader.
+            return True
         if not self.machine.leading_term:
             return False
         return not self.is_serving or self._is_settling or self._is_congested()
@@ -440,7 +446,7 @@ class Service(StateMachineComponent):
     def _replicate(self) -> None:
         """Turn the effects into an entry, and hold the output until a majority has answered."""
         if not (self.effects.pieces or self.engine.with_output):
-            return  # as in most batches that handle a follower's reply
+            return  # Most batches that handle a follower's reply end here.
         raft, quorum = self.raft, self.machine.quorum
         command = self.effects.seal()
         if command is None and not self.output.is_needed():

@@ -56,7 +56,9 @@ class Notes(NamedTuple):
 
     group_id: str = ""  # tells this group from an earlier one with the same addresses
     is_recovered: bool = False  # see ``extensions/recovery.py``
-    commit_index: int = 0  # may lag; it lets a restarted member rebuild its data at once
+    # This may lag behind the true commit index. It lets a restarted member rebuild its data at
+    # once.
+    commit_index: int = 0
 
 
 @dataclass
@@ -66,7 +68,7 @@ class _Incoming:
     term: int
     last_index: int
     file: Output
-    crc: int = 0  # of the file so far
+    crc: int = 0  # the checksum of the file so far
 
 
 def snapshot_name(index: int) -> str:
@@ -153,7 +155,7 @@ class Storage:
         self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
         self.snapshot_bytes = 0  # the size of the snapshot with which the log begins
         self.largest_bytes = 0  # the largest command in the latest record
-        self.torn_bytes = 0  # at the end of the log that was read
+        self.torn_bytes = 0  # the size of a torn record at the end of the log that was read
         self._unsaved: list[Save] = []
         self._file: Output | None = None  # None if the whole log has to be written anew
         self._synced_bytes = 0
@@ -239,7 +241,8 @@ class Storage:
     def save_commit_index(self, commit_index: int) -> None:
         """Make the commit index durable too, which is not worth a sync in each ``flush``."""
         if self._file is not None and commit_index > self.notes.commit_index:
-            with contextlib.suppress(OSError):  # A leader can tell it to this member again.
+            # A failure does no harm, since a leader can tell this member the commit index again.
+            with contextlib.suppress(OSError):
                 self._append(self._file, self.notes._replace(commit_index=commit_index))
 
     def _append(self, file: Output, notes: Notes) -> None:
@@ -298,7 +301,8 @@ class Storage:
         index = self.log.snapshot_index
 
         def on_damage(error: OSError) -> None:
-            if index == self.log.snapshot_index:  # A transfer may still read an earlier one.
+            # A transfer may still be reading an earlier snapshot.
+            if index == self.log.snapshot_index:
                 self.snapshot_damage = error.strerror or str(error)
 
         try:
