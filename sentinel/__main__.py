@@ -13,7 +13,8 @@ from pyredis.base.system.console import ignore_locale
 
 def main(arguments: Sequence[str] | None = None, *, stands_in: bool = False) -> int:
     """Run a Sentinel with redis-sentinel's arguments. Return the exit status."""
-    signal.signal(signal.SIGINT, signal.SIG_DFL)  # the server takes it over when it is ready
+    # The server takes the signal over when it is ready.
+    signal.signal(signal.SIGINT, signal.SIG_DFL)
     if arguments is None:
         ignore_locale()
     with importing(freeze=True):

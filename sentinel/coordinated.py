@@ -49,8 +49,9 @@ class Handover(Enum):
     """
 
     IDLE = auto()
-    REQUESTED = auto()  # It may be executing our FAILOVER command.
-    ABORTING = auto()  # It may still finish before the abort arrives: only a later INFO can tell.
+    REQUESTED = auto()  # The old primary may be executing our FAILOVER command.
+    # The FAILOVER may still finish before the abort arrives. Only a later INFO can tell.
+    ABORTING = auto()
     FORCING = auto()  # Only our pause of writes goes on, until the target has been promoted.
 
     @property
@@ -82,7 +83,8 @@ class CoordinatedFailover(Extension):
         if self.is_running and attempt.is_undecided:
             self._advance(now_ms)
         if self._handover is Handover.FORCING and not attempt.is_undecided:
-            self._resume(now_ms)  # behind the SLAVEOF of ``early-demotion``
+            # The pause is lifted after ``early-demotion`` has sent its SLAVEOF.
+            self._resume(now_ms)
         if not self.is_running:
             return NEVER
         if attempt.state is State.RECONF_SLAVES:
@@ -119,11 +121,13 @@ class CoordinatedFailover(Extension):
 
     def on_transition(self, now_ms: int, transition: Transition) -> None:
         group, attempt = self.group, self.group.failover
-        if transition is Transition.STARTED:  # ``early-demotion`` comes later, and may add to this
+        # ``early-demotion`` runs later, and may make further attempts a handover.
+        if transition is Transition.STARTED:
             attempt.is_handover = attempt.mode is Mode.COORDINATED
         if not attempt.is_handover and self._handover is not Handover.FORCING:
             return
-        if transition is Transition.PROMOTION_SENT:  # behind the command, so it shows the result
+        # The INFO is sent after the promotion command, so its reply shows the result.
+        if transition is Transition.PROMOTION_SENT:
             monitoring.request_info(group, now_ms, group.target)
         elif transition is Transition.PROMOTED and attempt.is_handover:
             toolkit.switch_now(group, now_ms)
@@ -144,7 +148,7 @@ class CoordinatedFailover(Extension):
         self._handover = Handover.IDLE
         if old is None or not old.writes_paused:
             return
-        if is_replaced:  # Its own FAILOVER command has made it a replica.
+        if is_replaced:  # The old primary's own FAILOVER command has made it a replica.
             old.transact(now_ms, *node_commands.KILL_CLIENTS)
         # A rival that has our vote may have promoted a replica already. The pause ends by itself.
         if is_replaced or self.is_running or group.vote.leader == group.my_id:

@@ -174,7 +174,7 @@ def receive_hello(group: Group, now_ms: int, message: Hello) -> None:
         hello.receive(group, now_ms, message)
         for extension in group.extensions.active:
             extension.on_hello(now_ms, message)
-        # One config epoch has one primary, so an unknown address may be an alias of ours.
+        # One config epoch has one primary, so an unknown address may be an alias of our primary.
         address = message.primary_host, message.primary_port
         is_known = group.primary.is_at(*address)
         if not is_known and identity.names_unknown_address(group, now_ms, message):

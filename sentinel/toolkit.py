@@ -39,7 +39,7 @@ def poll(
 def _next_poll_ms(node: MonitoredNode, since_ms: int, longest_ms: int) -> int:
     is_unanswered = node.info_asked_ms < node.info_requested_ms and node.link.commands.pending
     if is_unanswered:
-        # On a slow link, the replies to further requests would queue up before that to PING, and
+        # On a slow link, the replies to further requests would delay the reply to PING, and
         # a healthy server would become SDOWN.
         return node.info_requested_ms + longest_ms
     return next_retry_ms(since_ms, node.info_requested_ms, longest_ms)

@@ -99,7 +99,7 @@ class ClearedSdown(GroupEvent):
 class MarkedOdown(GroupEvent):
     """At least ``quorum`` Sentinels see the primary as SDOWN."""
 
-    agreeing: tuple[str, ...]  # these Sentinels, this one first
+    agreeing: tuple[str, ...]  # the Sentinels that agree, beginning with this Sentinel
     quorum: int
 
 
@@ -240,9 +240,9 @@ class ReplicaSelected(GroupEvent):
     epoch: int
     replica: Member
     primary: Member
-    is_odown: bool  # of that primary
+    is_odown: bool  # whether the primary is ODOWN
     ranking: tuple[tuple[Member, Rating], ...]  # all eligible servers, the selected one first
-    is_handover: bool = False  # that primary is to pass on its role itself
+    is_handover: bool = False  # The primary is to pass on its role itself.
 
 
 # Failover

@@ -70,7 +70,7 @@ TRANSITIONS: Final[dict[State, dict[Transition, State]]] = {
 FROM_ANY_STATE: Final = {
     Transition.ABANDONED: State.NONE,  # a later election or SENTINEL RESET
     Transition.TARGET_LOST: State.SELECT_SLAVE,  # only in a coordinated failover
-    Transition.HANDOVER_FAILED: State.SEND_SLAVEOF_NOONE,  # only in a forced one
+    Transition.HANDOVER_FAILED: State.SEND_SLAVEOF_NOONE,  # only in a forced failover
 }
 
 
@@ -111,13 +111,15 @@ class Failover:
     state_ms: int = 0  # when the current state was entered
     mode: Mode = Mode.AUTOMATIC
     is_handover: bool = False  # the primary itself is to pass on its role (``coordinated.py``)
-    epoch: int = 0  # of the election
-    first_epoch: int = 0  # in which the attempt began; ``election.cast_own_vote`` can move it on
+    epoch: int = 0  # the epoch of the election
+    # This is the epoch in which the attempt began. ``election.cast_own_vote`` can move ``epoch`` on
+    # from here.
+    first_epoch: int = 0
     started_ms: int = 0
     target: MonitoredNode | None = None  # the replica selected for promotion
     old_primary: MonitoredNode | None = None  # the primary when the attempt began
     # For SENTINEL WHY
-    ranking: list[str] = field(default_factory=list)  # of the replicas at our last selection
+    ranking: list[str] = field(default_factory=list)  # the replicas at our last selection
     outcome: str = ""  # how our last attempt ended
 
     @property

@@ -166,9 +166,13 @@ class Group:
         return link.is_open and link.silence_ms(now_ms) <= self.settings.down_after_ms // 2
 
     def may_reconfigure(self, node: MonitoredNode) -> bool:
-        """Return whether a server may be made a replica: it is ours, and not the primary itself."""
+        """Return whether a server may be made a replica.
+
+        The server must belong to this group, and must not be the primary itself.
+        """
         primary = self.announced_primary
-        # Its name may lead elsewhere by now, but until the next tick the connection is the old one.
+        # The server's name may resolve to another address by now, but the old connection stays in
+        # use until the next tick.
         if node.run_id and node.run_id == primary.run_id:
             return False
         return not node.is_same(primary) and self.extensions.admits(node)
@@ -177,7 +181,8 @@ class Group:
         """Return whether a replica follows a server that is known not to be the primary."""
         (host, port) = node.report.primary
         names = self.shared.names
-        # Only the first lookup is awaited: for a name that is gone, one is nearly always pending.
+        # Only the first lookup is awaited, because a lookup is nearly always pending for a name
+        # that is gone.
         is_answered = bool(names.addresses(host)) or names.has_failed(host)
         awaits_lookup = names.is_pending(host) and not is_answered
         return bool(host) and not awaits_lookup and not self.primary.is_at(host, port)
@@ -311,7 +316,8 @@ class Group:
         primary.down_since_ms = primary.rebooted_ms = None
         primary.run_id = primary.shown_run_id = ""
         primary.aliases.clear()
-        self._close_probes()  # or the aliases could not be found again before these expire
+        # Otherwise the aliases could not be found again until the old probes have expired.
+        self._close_probes()
         primary.report = primary.report._replace(is_primary=True, replicas=())
         primary.role_since_ms = now_ms
         self.emit(events.GroupReset(self.name))
@@ -346,7 +352,7 @@ class Group:
         node.shown_run_id = new.run_id
         if new.run_id != node.run_id:
             if node.run_id:
-                node.aliases.clear()  # they were proven for the old process only
+                node.aliases.clear()  # The aliases were proven for the old process only.
             node.run_id = new.run_id
             node.has_shared_history = False
             node.promoted_ms = None
@@ -452,7 +458,8 @@ class Group:
         attempt = self.failover
         attempt.set_outcome(f"failed: {detail}")
         self.change_state(now_ms, _ABORTS.get(reason, Transition.PROMOTION_FAILED))
-        if reason not in (AbortReason.NOT_ELECTED, AbortReason.SUPERSEDED):  # these are routine
+        # These two reasons are routine.
+        if reason not in (AbortReason.NOT_ELECTED, AbortReason.SUPERSEDED):
             self.shared.log("warning", f"{self.name}: {attempt.outcome}")
         took_ms = now_ms - attempt.started_ms
         self.emit(events.FailoverAborted(self.name, attempt.epoch, attempt.mode, reason, took_ms))

@@ -55,7 +55,8 @@ def holding(group: Group, node: MonitoredNode) -> Holding:
         return Holding.EMPTY
     if shares_history(group, node):
         return Holding.HISTORY
-    if _is_unconnected(node):  # from an AOF, for example, which has no replication ID
+    # The keys may come from an AOF, for example, which has no replication ID.
+    if _is_unconnected(node):
         return Holding.OLD_DATA
     if follows_external(group, node) and _differs_from_group(group, node):
         return Holding.FOREIGN
@@ -128,9 +129,9 @@ def _was_cut_off(group: Group, node: MonitoredNode) -> bool:
 def _has_restarted(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server is unconnected, and only a restart explains that."""
     if node.promoted_ms is not None:
-        return False  # It was detached while it ran.
+        return False  # The server was detached while it ran.
     if node.was_primary and started_at_ms(node) + INFO_RESOLUTION_MS < group.switched_ms:
-        return False  # It has been running since it was the primary.
+        return False  # The server has been running since it was the primary.
     return _is_unconnected(node)
 
 
@@ -148,7 +149,8 @@ def useful_offset(group: Group, node: MonitoredNode) -> int:
     """Return a server's offset, without writes that the primary never received."""
     report = node.report
     replid, fork = group.primary.report.replica_position
-    if report.is_primary:  # what it has accepted by itself is not the group's
+    # The writes that the server has accepted by itself do not belong to the group.
+    if report.is_primary:
         _, offset_as_replica = report.replica_position
         return 0 if node.was_primary else max(0, offset_as_replica)
     is_before_fork = group.primary.report.is_primary and report.replids[:1] == (replid,)

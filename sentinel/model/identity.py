@@ -43,7 +43,8 @@ from pyredis.sentinel.model.shared import Shared
 PROBES_MAX: Final = 8  # for each group
 PROBE_MS: Final = 10_000  # lifetime of a probe, and so the time between two probes of one address
 DEFERRED_MAX: Final = 64  # for each group; a message that is dropped is repeated by its sender
-UNKNOWN_PORT: Final = 0  # of a Sentinel whose address another one has taken, as in Redis
+# As in Redis, a Sentinel gets this port when another Sentinel has taken its address.
+UNKNOWN_PORT: Final = 0
 
 
 # Data nodes
@@ -81,7 +82,8 @@ def discover(group: Group, now_ms: int) -> None:
     """Add the replicas that the primary lists in its last INFO."""
     for host, port in group.primary.report.replicas:
         if (known := group.find(host, port)) and known.is_down:
-            known.aliases.clear()  # it may still be reachable at the address that is listed
+            # The server may still be reachable at the address that is listed.
+            known.aliases.clear()
         if is_usable(group, now_ms, host) and (replica := group.add_replica(now_ms, host, port)):
             group.shared.save_soon()
             group.emit(ReplicaAdded(group.name, group.as_member(replica)))
@@ -148,7 +150,8 @@ def _rank(group: Group, node: MonitoredNode) -> tuple[bool, ...]:
         not node.writes_paused,
         node.is_down or not node.link.is_open,
         not node.was_primary,  # clients have been using this address
-        (node.host, node.port) not in group.primary.report.replicas,  # it announces this one
+        # The replica announces this address.
+        (node.host, node.port) not in group.primary.report.replicas,
     )
 
 

@@ -17,7 +17,7 @@ _FIELDS: Final = select_fields(
     r"|replica_diverged|data_position|startup_guard|uptime_in_seconds"
 )
 _SLAVE: Final = re.compile(r"slave\d+\Z")
-# no whitespace: hosts are written to the configuration file
+# A host must have no whitespace, because it is written to the configuration file.
 _HOST: Final = re.compile(r"[!-~]{1,255}")
 _NO_HOST: Final = "0.0.0.0"  # stands for a primary whose address is malformed
 _NUMBER: Final = re.compile(r"\d{1,18}")
@@ -28,7 +28,7 @@ class Report(NamedTuple):
 
     run_id: str = ""
     is_primary: bool = False
-    replicas: tuple[tuple[str, int], ...] = ()  # host and port of those attached to it
+    replicas: tuple[tuple[str, int], ...] = ()  # the addresses of the attached replicas
     primary: tuple[str, int] = ("", 0)  # the address that a replica follows; no host in a primary
     is_synced: bool = False  # the link to that primary is up
     link_down_ms: int = 0  # how long that link has been down
@@ -41,7 +41,7 @@ class Report(NamedTuple):
     replids: tuple[str, ...] = ()  # its current replication ID, then the previous one, if any
     has_never_synced: bool = False  # a replica that has not been connected since it became one
     is_empty: bool = False  # it has no keys
-    key_count: int = 0  # in all databases
+    key_count: int = 0  # the number of keys in all databases
     guard_state: str = ""  # what startup-guard does after its restart; "" if nothing
     uptime_ms: int = 0
     has_diverged: bool = False  # it has stopped at a command that failed on it

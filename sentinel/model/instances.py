@@ -39,8 +39,8 @@ class Instance:
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         self.name = name
         self.link = link
-        self.run_id = ""  # of a data node: empty until its first INFO
-        self.info_ip = ""  # of a data node: the address from which its last INFO came
+        self.run_id = ""  # A data node's run ID is empty until its first INFO.
+        self.info_ip = ""  # the address from which a data node's last INFO came
         self.aliases: set[tuple[str, int]] = set()  # other IP addresses with the same run ID
         self.down_since_ms: int | None = None
         self.up_since_ms = now_ms  # when it was added, or last left SDOWN
@@ -104,8 +104,9 @@ class MonitoredNode(Instance):
     def __init__(self, now_ms: int, name: str, link: Link) -> None:
         super().__init__(now_ms, name, link)
         self.report = Report()  # its last INFO
-        self.reported_ms: int | None = None  # when that arrived
-        # Redis forgets each INFO at a switch. Here only the rules do, since the extensions need it.
+        self.reported_ms: int | None = None  # when that INFO arrived
+        # Redis forgets each INFO at a switch. Here only the rules ignore the older INFO, since the
+        # extensions need it.
         self.is_report_since_switch = False
         self.shown_run_id = ""  # ``run_id``, if an INFO has confirmed it since the last switch
         self.info_asked_ms = 0  # when the last INFO was requested
@@ -210,8 +211,8 @@ class Peer(Instance):
         self.last_hello_ms = now_ms  # when its last hello came
         self.announced_ms = now_ms  # the last hello with the address that we use
         self.asked_ms = DUE_NOW  # when we last sent IS-MASTER-DOWN-BY-ADDR
-        self.asked_epoch = 0  # in which that requested a vote; 0 if it requested none
-        self.answered_ms = DUE_NOW  # when it last answered that
+        self.asked_epoch = 0  # the epoch in which that request asked for a vote; 0 if it did not
+        self.answered_ms = DUE_NOW  # when the peer last answered such a request
         self.reports_sdown = False  # its last reply reported the primary as SDOWN
         self.reported_vote = Vote()  # its last vote that we know of
 

@@ -173,10 +173,12 @@ class Link:
         self.is_pyredis = False  # the other end is a pyredis Sentinel, according to its INFO
         self._sentinel_id = sentinel_id
         self._has_name = canonical_ip(host) is None
-        self._awaits_lookup = self._has_name and not self.ip  # for the first lookup of the name
+        # The link waits for the first lookup of its name.
+        self._awaits_lookup = self._has_name and not self.ip
         if self._awaits_lookup:
             self.ping_pending_since_ms = None  # the server has not been asked anything yet
-        self._attempts = 0  # failed since the last connection; selects the next address
+        # This counts the failed attempts since the last connection, and selects the next address.
+        self._attempts = 0
         self._attempt_ip = ""
         self._periods = periods
         self._client_name = client_name
@@ -345,7 +347,9 @@ class Link:
             self.ip = self._attempt_ip
             self._attempts = 0
             connection.request(self._command("CLIENT", "SETNAME", f"{self._client_name}-cmd"))
-            if self._sentinel_id:  # first, so that no vote or PONG of another Sentinel is counted
+            # The peer's ID is requested first, so that no vote or PONG of another Sentinel is
+            # counted.
+            if self._sentinel_id:
                 self.request("SENTINEL", "MYID", on_reply=self._on_myid_reply)
             self.ping(now_ms)
             if self._sentinel_id:
@@ -398,7 +402,7 @@ class Link:
             self.valid_reply_ms = now_ms
             self._connection_error = ""
             if silent_ms < self._down_after_ms // 2:
-                return  # too short a silence to have affected any rule
+                return  # The silence was too short to have affected any rule.
         self._schedule_rules()
 
     def _on_subscribe_reply(self, now_ms: int, reply: Reply) -> None:

@@ -52,7 +52,7 @@ def is_ip(host: str) -> bool:
 class Lookup:
     """The cached state of one name."""
 
-    addresses: tuple[str, ...] = ()  # of the last successful lookup, in the resolver's order
+    addresses: tuple[str, ...] = ()  # the last successful answer, in the resolver's order
     answered_ms: int | None = None  # end of the last lookup; None during the first
     requested_ms: int = 0
     is_pending: bool = False

@@ -28,7 +28,7 @@ class Periods:
     link_age_ms: int = 15_000  # a younger connection is not replaced for being silent
     election_ms: int = 10_000  # an undecided election is aborted after this time
     script_runtime_ms: int = 60_000
-    script_retry_ms: int = 30_000  # before the first retry; doubles each time
+    script_retry_ms: int = 30_000  # the delay before the first retry; it doubles each time
 
 
 PERIODS: Final = {

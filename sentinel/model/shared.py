@@ -64,7 +64,7 @@ class Shared:
 
         # Detecting a second Sentinel with our ID (``identity.py``)
         self.announced: set[tuple[str, int]] = set()  # our own addresses, as sent in hello messages
-        self.duplicate_id_address = ""  # of another Sentinel that uses our ID; empty if none
+        self.duplicate_id_address = ""  # the address of another Sentinel with our ID, if any
 
         # Saving the configuration file
         self.save_at: int | None = None  # index in ``outbox.actions`` before which to save the file

@@ -46,7 +46,7 @@ def check(
         # Ignoring the message loses nothing: a real peer also publishes it on the servers.
         return None if _is_from_peer(machine, host_of(session.address.peer), argv[2]) else 1
     if name == "SENTINEL CONFIG" and argv[2].upper() == b"GET":
-        is_allowed = not machine.settings.sentinel_pass  # the reply would show it
+        is_allowed = not machine.settings.sentinel_pass  # The reply would show the password.
     else:
         is_allowed = name in _HARMLESS or "admin" not in entry.spec.flags
     return None if is_allowed else Error(_DENIED.format(name=name))

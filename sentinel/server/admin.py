@@ -302,7 +302,8 @@ def _show_setting(value: object) -> str:
 
 def get_settings(sentinel: Sentinel, patterns: Sequence[str]) -> dict[bytes, bytes]:
     """Handle SENTINEL CONFIG GET: return the global settings that match any of the globs."""
-    # A tool that copies the result of "*" to one of Redis' Sentinels must not get our own.
+    # The pattern "*" must not return the settings that only pyredis has, because a tool may copy
+    # the result to one of Redis' Sentinels.
     search = compile_search([name.encode() for name in SETTINGS if name not in OWN_SETTINGS])
     search_own = compile_search([name.encode() for name in OWN_SETTINGS])
     found = {}

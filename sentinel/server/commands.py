@@ -31,7 +31,9 @@ from pyredis.sentinel.server.service import SentinelContext, Service
 command = CommandGroup("sentinel")
 
 _LOOKUP_POLL_MS: Final = 10
-_LOOKUP_WAIT_MS: Final = 250  # for a Sentinel's request, behind which its PINGs wait, too
+# Another Sentinel's request waits at most so long for a DNS lookup, because that Sentinel's PINGs
+# wait behind the request.
+_LOOKUP_WAIT_MS: Final = 250
 _ABOUT_DATA: Final = ("CLIENT NO-TOUCH", "CLIENT CAPA", "CLIENT IMPORT-SOURCE")
 _SHARED: Final = frozenset(
     "ACL AUTH CLIENT COMMAND HELLO INFO PING PSUBSCRIBE PUNSUBSCRIBE SHUTDOWN SUBSCRIBE "
