@@ -1,6 +1,16 @@
 """Redis Cluster: slots, gossip and elections.
 
-docs/chapters/slots.md and docs/chapters/gossip.md explain the algorithms.
+docs/chapters/slots.md and docs/chapters/gossip.md explain the algorithms. The problem for the code
+is that no node has the true state of the cluster. Each node has only its own *view*, and the views
+must converge although messages are delayed and nodes restart. So the rules are functions of one
+view, and do no I/O. They return actions, which a *driver* performs. These invariants hold:
+
+1. In one view, a slot has at most one owner. Only ``model/table.py`` records a change of owner.
+2. A slot passes to another claimant only if the claim has a larger config epoch, or the owner has
+   given the slot up. An operator's command can override this.
+3. A voter votes at most once in an epoch, and its vote is on the disk before it is sent.
+4. Only ``rules/epochs.py`` changes an epoch, so that file alone shows when an epoch is saved.
+
 Read ``rules/`` first; each folder lists its files.
 
     rules/            the algorithm, as functions of a node's view

@@ -54,7 +54,7 @@ def write(cluster: Cluster) -> str:
     lines.append(
         f"vars currentEpoch {cluster.current_epoch} lastVoteEpoch {cluster.last_vote_epoch}"
     )
-    # The further variables are ours. Redis logs and skips them when it reads.
+    # Only pyredis has the further variables. Redis logs and skips them when it reads the file.
     bitmaps = {"transitSlots": cluster.transit_slots, "unheardSlots": cluster.unheard_slots}
     for name, bitmap in bitmaps.items():
         if bitmap:
@@ -212,7 +212,7 @@ def _node_by_id(cluster: Cluster, node_id: str) -> KnownNode:
 
 
 def _find_myself(cluster: Cluster, rows: list[list[str]]) -> None:
-    """Create all nodes, including our own, first: a line may refer to a later one."""
+    """Create all nodes first, including this node, since a line may refer to a later node."""
     found = [words[0] for words in rows if "myself" in _flag_words(words)]
     if len(found) != 1:
         raise ConfigurationError("exactly one node must be flagged 'myself'")
@@ -229,7 +229,7 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
     """Load the line of one node, and return its config epoch."""
     node_id, address, flag_words, primary_id, ping, pong, epoch, _link, *rest = words
     node = cluster.nodes[node_id]
-    # Only the presence of these times matters: ``resume`` sets them to that of the start.
+    # Only the presence of these times matters: ``resume`` sets them to the start time.
     node.ping_pending_since_ms = 0 if int(ping) else None
     node.pong_ms = 0 if int(pong) else None
     _read_address(node, address, is_tls=cluster.settings.tls_cluster)
@@ -253,7 +253,8 @@ def _read_node(cluster: Cluster, words: list[str]) -> int:
     if node is not cluster.myself:
         members.add(cluster, node)
     config_epoch = _number(epoch, _EPOCH_MAX)
-    return config_epoch if node.primary is None else 0  # A replica's line has that of its primary.
+    # A replica's line has its primary's config epoch.
+    return config_epoch if node.primary is None else 0
 
 
 def _read_open_slot(cluster: Cluster, node: KnownNode, word: str) -> None:

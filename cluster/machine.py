@@ -137,7 +137,7 @@ class Machine:
         return actions
 
     def _run_timers(self) -> None:
-        """Run those that are due: the poll of a manual failover, the extensions, and the cron."""
+        """Run the timers that are due: a manual failover's poll, the extensions, and the cron."""
         cluster, now_ms = self.cluster, self.cluster.now_ms
         if now_ms >= cluster.manual_failover.poll_ms:
             manual_failover.poll_offset(cluster)
@@ -207,7 +207,9 @@ class Machine:
         relayed = body.config_epoch if type(body) is messages.Update else 0
         limit = epoch_limit(cluster.current_epoch)
         if max(message.current_epoch, message.header.config_epoch, relayed) > limit:
-            epochs.adopt(cluster, limit)  # so that we catch up with peers that are really ahead
+            # The sender may really be that far ahead, so each message lets this node catch up a
+            # part.
+            epochs.adopt(cluster, limit)
             return
         sender = None if node_id == myself.id else cluster.nodes.get(node_id)
         for extension in cluster.extensions:
@@ -215,7 +217,8 @@ class Machine:
                 return
         dispatch.receive(cluster, link, sender, message)
         # Our primary is shutting down, and asks us to take over (``server/shutdown_failover.py``).
-        # The role in the header decides: it may be an old request from its time as our replica.
+        # The role in the header decides, because the message may be an old request from the time
+        # when the sender was our replica.
         is_request = message.type == messages.MFSTART and not message.header.is_replica
         if is_request and sender is not None and sender is myself.primary:
             is_running = cluster.manual_failover.is_running

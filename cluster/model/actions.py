@@ -29,7 +29,8 @@ AWAIT_ADDRESS: Final = ReplicateFrom("", 0)
 class StopReplicating(NamedTuple):
     """An action: stop replicating and become a primary, keeping the data."""
 
-    was_primary: bool = False  # before its restart, which its outdated ``nodes.conf`` did not show
+    # The node was a primary before its restart, which its outdated ``nodes.conf`` did not show.
+    was_primary: bool = False
 
 
 class PauseWrites(NamedTuple):

@@ -92,7 +92,7 @@ class Bus:
         """Yield the messages that ``data`` completes, skipping bad packets. Raises StreamError."""
         for packet in link.reader.feed(data):
             if not link.is_open:
-                return  # handling the previous message has closed the link
+                return  # Handling the previous message has closed the link.
             try:
                 message = decode(packet)
             except PacketError:

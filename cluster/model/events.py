@@ -115,7 +115,7 @@ class ElectionScheduled(ClusterDecision):
     log_level = "notice"
     primary_id: str
     offset: int
-    rank: int  # how many siblings go first
+    rank: int  # how many other replicas of the same primary go first
     delay_ms: int
 
     def describe(self) -> str:
@@ -198,7 +198,7 @@ class VoteRefused(ClusterDecision):
     """This node refuses a vote request. Requests are repeated, so only some are logged."""
 
     candidate_id: str
-    epoch: int  # of the request
+    epoch: int  # the epoch of the request
     reason: Refusal
     current_epoch: int
     wait_ms: int | None = None  # VOTED_FOR_SIBLING: the time until this refusal ends
@@ -320,9 +320,9 @@ class RoleReason(Enum):
     COMMAND = auto()  # CLUSTER REPLICATE, RESET, or FAILOVER TAKEOVER
     ELECTED = auto()
     LOST_LAST_SLOT = auto()
-    PRIMARY_DEMOTED = auto()  # there are no replicas of replicas
+    PRIMARY_DEMOTED = auto()  # A cluster has no replicas of replicas.
     REPLICA_MIGRATION = auto()
-    RESUMED_CLAIM = auto()  # a replica knew a claim of ours that nodes.conf had missed
+    RESUMED_CLAIM = auto()  # A replica knew a claim of this node that nodes.conf had missed.
 
 
 @dataclass(frozen=True, slots=True)
@@ -339,7 +339,7 @@ class RoleChanged(ClusterDecision):
 
 @dataclass(frozen=True, slots=True)
 class ReplicaMigrated(ClusterDecision):
-    """This spare replica moves to a primary that has had no healthy replica for ``orphaned_ms``."""
+    """This replica moves to a primary that has had no healthy replica for ``orphaned_ms``."""
 
     log_level = "warning"
     old_primary_id: str

@@ -22,7 +22,7 @@ class Election:
         self.primary = primary  # the primary to replace
         self.scheduled_ms = now_ms
         self.start_ms = now_ms + delay_ms  # when votes are requested (``failover_auth_time``)
-        self.rank = rank  # the one that ``start_ms`` allows for
+        self.rank = rank  # the rank from which ``start_ms`` was computed
         self.epoch: int | None = None  # None until votes are requested
         self.votes: set[str] = set()  # voter IDs
 
@@ -66,7 +66,7 @@ class ManualFailover:
         self.peer: KnownNode | None = None  # our primary or our replica
         self.since_ms = 0
         self.offset: int | None = None  # the paused primary's final replication offset
-        self.poll_ms = NEVER  # in CATCHING_UP: when to compare our offset with that one
+        self.poll_ms = NEVER  # in CATCHING_UP: when to check whether we have reached ``offset``
 
     @property
     def is_running(self) -> bool:

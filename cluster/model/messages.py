@@ -68,10 +68,10 @@ class Header(NamedTuple):
     """The header fields that describe the sender: its ID, role, slot claim and address."""
 
     node_id: str
-    config_epoch: int  # a replica sends that of its primary
-    slots: int  # a replica sends those of its primary
+    config_epoch: int  # A replica sends its primary's config epoch.
+    slots: int  # A replica sends its primary's slots.
     primary_id: str  # empty for a primary
-    host: str  # empty: the receiver uses the peer address of the link
+    host: str  # If this is empty, the receiver uses the peer address of the link.
     port: int  # the client port; the TLS port with tls-cluster
     other_port: int  # the plaintext client port with tls-cluster, else the TLS port; 0 if none
     bus_port: int

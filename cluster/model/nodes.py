@@ -71,16 +71,16 @@ class KnownNode(Peer):
         # Role (roles.py)
         self.is_replica = False
         self.primary: KnownNode | None = None  # also None for a replica of an unknown node
-        self.former_primary: KnownNode | None = None  # before its last change of role
+        self.former_primary: KnownNode | None = None  # its primary before its last change of role
         self.no_failover = False  # the nofailover flag
 
         # Epochs (written only by epochs.py)
         self.config_epoch = 0
-        self.current_epoch = 0  # the largest that it has sent
+        self.current_epoch = 0  # the largest current epoch that this node has sent
 
         # Slots (claims.py; ``slots`` is written only by table.py)
-        self.slots = 0  # what it owns in our view
-        self.released = 0  # those of its slots that its own header no longer claims
+        self.slots = 0  # the bitmap of the slots that this node owns in our view
+        self.released = 0  # the slots that it owns in our view, but no longer claims itself
         self._rendered: dict[object, tuple[int, Any]] = {}  # by function: slots, result
 
         # Its latest messages (dispatch.py)

@@ -119,7 +119,8 @@ class Cluster:
         self.nodes: dict[str, KnownNode] = {self.myself.id: self.myself}
         self.handshakes: dict[str, Handshake] = {}
         self.forgotten: dict[str, int] = {}  # banned node ID -> end of the ban
-        # The password with which the nodes log in to each other. All adopt the smallest.
+        # The nodes log in to each other with a password. Each node chooses its own, and all adopt
+        # the smallest that they hear of.
         self._entropy = int.from_bytes((random_bytes or rng.randbytes)(_SECRET_BYTES), "little")
         self.internal_secret = self.new_secret()
 
@@ -130,14 +131,14 @@ class Cluster:
         # Epochs (written only by epochs.py)
         self.current_epoch = 0  # currentEpoch: the largest election number seen
         self.last_vote_epoch = 0  # lastVoteEpoch: the epoch of our last vote
-        self.voted_for: str | None = None  # the ID of the node that got it; not kept on disk
+        self.voted_for: str | None = None  # the node that got our last vote; not kept on disk
 
         # Elections (votes.py, election.py, manual_failover.py)
         self.election: Election | None = None  # our own candidacy
         self.manual_failover = ManualFailover()
         self.vote_history: deque[str] = deque(maxlen=VOTE_HISTORY_MAX)  # for CLUSTER WHY
         self.last_win = ""  # the last election that this node has won, for CLUSTER WHY
-        self.obstacle: Obstacle | None = None  # the one that was logged last (obstacles.py)
+        self.obstacle: Obstacle | None = None  # the obstacle that was logged last (obstacles.py)
         self.obstacle_logged_ms = 0
 
         # Slots (claims.py; owners change only through ``assign``)
@@ -146,10 +147,14 @@ class Cluster:
         # in them may be only a copy. If we restart or are promoted, we delete those keys unless
         # we own the slots. nodes.conf keeps this bitmap.
         self.transit_slots = 0
-        self.unheard_slots = 0  # imported atomically, and perhaps nobody has heard our claim yet
-        self.arriving_slots = 0  # on a replica: its primary is importing them atomically
-        self.delivered_slots = 0  # on a replica: that import is complete, but we saw no claim
-        self.trimmed_slots = 0  # on a replica: its primary has trimmed them before we saw a claim
+        # These slots were imported atomically, and perhaps nobody has heard our claim to them yet.
+        self.unheard_slots = 0
+        self.arriving_slots = 0  # on a replica: the slots that its primary is importing atomically
+        # on a replica: the slots whose import is complete, but whose claim it has not seen
+        self.delivered_slots = 0
+        # on a replica: the slots that its primary has trimmed before the replica saw a claim to
+        # them
+        self.trimmed_slots = 0
         self.migrating: dict[int, KnownNode] = {}  # MIGRATING slot -> target
         self.importing: dict[int, KnownNode] = {}  # IMPORTING slot -> source
 
@@ -260,13 +265,13 @@ class Cluster:
             self.transit_slots &= self.server.slots_with_keys() & ~self.myself.shard.slots
 
     def begin_transit(self, slots: int) -> None:
-        """Note that our keys in ``slots`` may be only a copy. Like them, the note is durable."""
+        """Note that our keys in ``slots`` may be only a copy. The note survives a restart too."""
         if slots & ~self.transit_slots:
             self.transit_slots |= slots
             self.save(is_urgent=True)
 
     def end_transit(self, slots: int) -> None:
-        """Note that we have no mere copy of ``slots``: the keys are gone, or are the real ones."""
+        """Note that our keys in ``slots`` are no longer a copy: they are gone, or are the original."""
         if slots & self.transit_slots:
             self.transit_slots &= ~slots
             self.save(is_urgent=True)

@@ -190,7 +190,7 @@ def setslot(cluster: Cluster, slot_text: bytes, action: bytes, *arguments: bytes
         if slots.contains(cluster.myself.slots, slot):
             raise Error(f"ERR I'm already the owner of hash slot {slot}")
         cluster.importing[slot] = _migration_peer(cluster, arguments[0])
-        # The keys that arrive from now on are no mere copy.
+        # The keys that arrive from now on are moved, so this node has the original and no copy.
         cluster.end_transit(1 << slot)
     elif word == b"NODE" and len(arguments) == 1:
         _set_owner(cluster, slot, _primary(find(cluster, arguments[0])))
@@ -224,7 +224,7 @@ def _set_owner(cluster: Cluster, slot: int, owner: KnownNode) -> None:
     cluster.assign(1 << slot, owner)
     # If the move is given up, the target stays importing: ASK must still reach the keys it has.
     if owner is myself and (source := cluster.importing.pop(slot, None)) is not None:
-        epochs.bump(cluster)  # so that our claim beats that of the source
+        epochs.bump(cluster)  # The new config epoch makes our claim beat the source's claim.
         cluster.must_announce = True
         cluster.emit(SlotImported(slot, source.id))
     # A primary that has given away its last slot becomes a replica of the new owner.
@@ -359,7 +359,7 @@ def replicate(cluster: Cluster, node_id: bytes, *more: bytes) -> Reply:
         raise Error("ERR To set a master the node must be empty and without assigned slots.")
     if myself.primary is not node:
         roles.become_replica(cluster, node)
-    else:  # reconnects a replica that has stopped after an error
+    else:  # This reconnects a replica that has stopped after an error.
         cluster.actions.append(ReplicateFrom(*cluster.data_address(node)))
         cluster.manual_failover.end(cluster)
     return OK

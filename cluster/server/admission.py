@@ -73,7 +73,7 @@ class Admission:
     def set_asking(self, session: Session) -> None:
         """Handle ASKING: let the client's next command use slots that are being imported."""
         if not session.in_script:  # a script uses the modes of its caller
-            # Inside a transaction, the running EXEC consumes it.
+            # Inside a transaction, the running EXEC consumes the ASKING.
             session.asking = not self._service.engine.ks.unit.depth
 
     def set_readonly(self, session: Session, *, is_readonly: bool) -> None:
@@ -100,7 +100,7 @@ class Admission:
                 self._use_asking(session, entry.spec.name)
             return None
         if entry.write and read_only in session.gates:
-            return None  # that gate refuses it
+            return None  # The check ``read_only`` will refuse the command.
         error = None if is_plain else self._check_command(session, client, entry, argv)
         if error is not None or not run.one_slot:
             return error
@@ -163,7 +163,7 @@ class Admission:
         applies = session.asking
         if applies is None:
             return False
-        if not applies:  # the previous command has consumed it
+        if not applies:  # The previous command has consumed the ASKING.
             session.asking = None
         elif name != "MULTI" and (session.multi is None or name in ("EXEC", "DISCARD")):
             session.asking = False

@@ -67,7 +67,7 @@ class BusAccess:
         if config.cluster_secret or acl.open or not self._follows_client_port:
             return encode(config.cluster_secret)
         password = encode(config.requirepass)
-        # An ACL may have revoked that password, or have made it one for clients with few rights.
+        # An ACL may have revoked that password, or have given it to clients with few rights.
         is_valid = bool(password) and acl.default.accepts(password)
         if is_valid and (acl.default.unrestricted or not config.masterauth):
             return from_password(password)

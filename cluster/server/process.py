@@ -45,7 +45,7 @@ class NodesFile:
     """
 
     def __init__(self, path: str) -> None:
-        self.path = os.path.realpath(path)  # a symbolic link stays one
+        self.path = os.path.realpath(path)  # Replacing the file must not replace a symbolic link.
 
     def open(self) -> str:
         """Lock the file and return its text, empty if it is new. Raises OSError or InUseError."""
@@ -85,7 +85,8 @@ class ClusterServer(DataServer):
     ) -> None:
         self.file = NodesFile(config.cluster_config_file)
         self._is_new = True  # ``nodes.conf`` was empty or absent
-        config.subscribe(("tls-cluster",), self._reject_tls_change)  # before other nodes are told
+        # This subscription comes first, so a change is rejected before other nodes are told of it.
+        config.subscribe(("tls-cluster",), self._reject_tls_change)
         super().__init__(config, path, log, supervisor, home)
         self._driver = self.server.driver_of(self.node.service)
         self._bus: list[Listener] = []
@@ -164,7 +165,7 @@ class ClusterServer(DataServer):
         self._driver.listen(self._bus)
 
     def _on_child(self, title: str) -> None:
-        self.file.close()  # or the lock would outlive the server
+        self.file.close()  # Otherwise the lock would outlive the server.
         super()._on_child(title)
 
     # The shell of the service

@@ -59,7 +59,8 @@ class Refusal(IntEnum):
         return NOTICE + bytes([self])
 
 
-_TEXTS: Final = {  # for the refusing end, and for the refused one
+# Each pair has a text for the end that refuses, and a text for the end that is refused.
+_TEXTS: Final = {
     Refusal.DIFFERENT: (
         f"has a different secret. {_SAME_SECRET}",
         f"refuses this node, which has a different secret. {_SAME_SECRET}",
@@ -96,7 +97,8 @@ class RefusalLog:
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._warned_ms: dict[str, int] = {}  # by cure, so that one problem hides no other
+        # The time of the last warning is noted for each remedy, so that one problem hides no other.
+        self._warned_ms: dict[str, int] = {}
         self._refused_ms = 0
         self.latest = ""
 

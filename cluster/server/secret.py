@@ -46,7 +46,7 @@ MAGIC: Final = b"RCms"
 HELLO_BYTES: Final = 36
 TAG_BYTES: Final = 16
 HEAD_BYTES: Final = 4 + TAG_BYTES
-PROOF_MS: Final = 5000  # for a peer to prove the secret
+PROOF_MS: Final = 5000  # the time that a peer has to prove that it knows the secret
 _ID: Final = slice(20, 28)  # within a hello; its mark follows
 
 
@@ -113,7 +113,7 @@ class _Channel:
     def __init__(self, opening: _Opening, access: BusAccess, now_ms: int) -> None:
         self.opening = opening
         self.internal_secret = access.internal_secret()  # It can change during the handshake.
-        self.hello = b""  # ours, once it is sent
+        self.hello = b""  # this node's hello, once it is sent
         self.since_ms = now_ms
         self.buffer = bytearray()
         self.directions: _Directions | None = None  # None until the peer's nonce has arrived
@@ -153,7 +153,7 @@ class Authenticator:
         # The links without a secret. Each has its opening event until its first data arrives.
         self._plain: dict[int, _Opening | None] = {}
         self._demanding: set[str] = set()  # addresses that want a proof although we have no secret
-        self._actions: list[Action] = []  # of the handshakes
+        self._actions: list[Action] = []  # the actions of the handshakes
 
     def incoming(self, event: Event) -> list[Event]:
         """Return the events for the state machine that follow from an event of a link."""
@@ -182,7 +182,8 @@ class Authenticator:
             return [event]
         channel = self._add_channel(event)
         if isinstance(event, Connected):
-            self._demanding.discard(_peer(event))  # until it has accepted us again
+            # The address is forgotten here, and noted again when the peer accepts our proof.
+            self._demanding.discard(_peer(event))
             self._send_hello(channel, is_marked=True)
         unproven = [
             channel.opening
@@ -201,7 +202,8 @@ class Authenticator:
 
     def _send_hello(self, channel: _Channel, *, is_marked: bool) -> None:
         engine = self._engine
-        # Keyed, so that nobody who learns the state of the generator can predict the nonce.
+        # The hash is keyed, so that nobody who learns the state of the generator can predict the
+        # nonce.
         seed = b"nonce %d %d" % (engine.now_ms, engine.rng.getrandbits(128))
         hello = MAGIC + _mac(channel.internal_secret, seed)
         if is_marked:
@@ -246,7 +248,8 @@ class Authenticator:
             if not channel.is_open:
                 channel.is_open = True
                 events += [] if channel.is_announced else [channel.opening]
-                if isinstance(channel.opening, Accepted):  # only now, so a stranger gets no tag
+                # The accepting end sends its proof only now, so that a stranger gets no tag.
+                if isinstance(channel.opening, Accepted):
                     self._actions.append(Send(link, channel.directions.outgoing.seal(b"")))
                 elif self._access.secret() == b"":
                     self._demanding.add(_peer(channel.opening))

@@ -110,7 +110,7 @@ class Service(StateMachineComponent):
             RoutesChanged: self._reroute,
         }
         self._copy = ShardCopy(node.replication)
-        self._channel_owner: KnownNode | None = None  # of the slots of the shard subscriptions
+        self._channel_owner: KnownNode | None = None  # the owner of the subscribed shard channels
         self._is_started = False
         self._announced_ms = 0  # when the last PONGs were sent from inside a script
         node.scripting.on_slow_script = lambda run: self._announce_life()

@@ -20,10 +20,10 @@ class ShardCopy:
         self._shard_id = ""
         self._primary: KnownNode | None = None  # the node that this replica followed last
         self._joined_ms: int | None = None  # when it became a replica in this shard
-        self._has_synced = False  # since then
+        self._has_synced = False  # The replica has synchronized since it joined this shard.
 
     def start(self, myself: KnownNode) -> None:
-        """Take the loaded dataset for that of the shard which ``nodes.conf`` names."""
+        """Assume that the loaded dataset belongs to the shard that ``nodes.conf`` names."""
         self._has_synced = self._replication.has_history
         self._shard_id = myself.shard_id
         self._primary = myself.primary

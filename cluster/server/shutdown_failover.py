@@ -30,8 +30,9 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.nodes import KnownNode
     from pyredis.cluster.server.service import ClusterNode, Service
 
-CATCH_UP_MS: Final = 3000  # ``appendfsync everysec``, the ACK after it, and a second to spare
-ANSWER_MS: Final = 1000  # for the replica to start the failover
+# This allows for ``appendfsync everysec``, the ACK after it, and a margin of one second.
+CATCH_UP_MS: Final = 3000
+ANSWER_MS: Final = 1000  # the time that the replica has to start the failover
 
 
 class ShutdownFailover:

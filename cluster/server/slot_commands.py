@@ -31,7 +31,7 @@ command = CommandGroup("cluster")
 START: Final = b"0"
 _CURSOR: Final = re.compile(rb"(\w+)-\{[^}]+\}-(\d{1,19})")
 _SMALL_KEYS: Final = 1000
-_LARGE_SLOTS_MAX: Final = 256  # each costs a pass over the key index
+_LARGE_SLOTS_MAX: Final = 256  # Each such slot costs a pass over the key index.
 
 
 @command(
@@ -138,5 +138,6 @@ def flushslot(ctx: ClusterContext, number: bytes, *mode: bytes) -> Reply:
         if is_lazy:
             ctx.ks.free(value)
         db.changed(key, "del")
-        ctx.propagate(b"UNLINK" if is_lazy else b"DEL", key)  # which Redis replicas understand
+        # Redis replicas understand these commands too.
+        ctx.propagate(b"UNLINK" if is_lazy else b"DEL", key)
     return OK
