@@ -271,7 +271,7 @@ class Cluster:
             self.save(is_urgent=True)
 
     def end_transit(self, slots: int) -> None:
-        """Note that our keys in ``slots`` are no longer a copy: they are gone, or are the original."""
+        """Note that our keys in ``slots`` are gone, or are now the original and not a copy."""
         if slots & self.transit_slots:
             self.transit_slots &= ~slots
             self.save(is_urgent=True)

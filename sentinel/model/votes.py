@@ -18,8 +18,7 @@ class Vote(NamedTuple):
 class Refusal(Enum):
     """The reasons for which a vote is refused. Redis has the first two."""
 
-    # The voter has voted for this group in the requested epoch, or in a later epoch.
-    ALREADY_VOTED = auto()
+    ALREADY_VOTED = auto()  # for this group, in the requested epoch or a later one
     STALE_EPOCH = auto()  # the voter knows of a later epoch
     EPOCH_TOO_LARGE = auto()  # beyond ``quorum.epoch_limit``
 
