@@ -80,7 +80,7 @@ def test_every_page_with_code_is_read_by_a_test() -> None:
 
 @pytest.mark.needs("git", "make", "bash")
 @pytest.mark.timeout(400)
-def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
+def test_readme_in_a_fresh_copy(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
     files = subprocess.run(["git", "ls-files"], cwd=ROOT, capture_output=True, text=True).stdout
     if not files:
         pytest.skip("this is not a Git checkout")
@@ -92,16 +92,17 @@ def test_readme_in_a_fresh_copy(tmp_path: Path) -> None:
     start, tests, install, test, run_test, group, scenario, lab = blocks
     assert f"step {tests.strip()} " in (ROOT / ".ci/run").read_text()
     port = free_port()
-    (tmp_path / "test_session.py").write_text(test)
-    (tmp_path / "partition.txt").write_text(scenario)
-    activate = "source .venv/bin/activate && "
+    project = tmp_path_factory.mktemp("project")
+    (project / "test_session.py").write_text(test)
+    (project / "partition.txt").write_text(scenario)
+    activate = f"source .venv/bin/activate && cd {project} && "
     # The variables of the make that runs this test must not reach the one that it starts.
     with Shell(tmp_path, PYTHONPATH="", MAKEFLAGS="", ARGS="", TMPDIR=str(tmp_path)) as shell:
         shell.run("make .venv/.run")  # so that the installation does not count as a slow start
         shell.run(activate + install.replace("/path/to/pyredis", str(tmp_path)))
         for command, shown in commands(run_test + lab):
             shell.run(activate + command, shown)
-        assert (tmp_path / "partition.html").stat().st_size > 100_000
+        assert (project / "partition.html").stat().st_size > 100_000
         try:
             for command, shown in commands(group):  # On real processes, the times vary.
                 shell.run(activate + command, re.sub(r"[\d.]+ m?s\b|\d", "...", shown))
