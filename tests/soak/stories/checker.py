@@ -162,7 +162,7 @@ def _untold_demotions(major: list[Any], observer: Observer) -> Iterator[str]:
                 since_us = new.time_us
             is_start = new.time_us in observer.times("up", name)
             if new.is_primary < old.is_primary and old.writes and not is_start:
-                order = re.compile(rf"{name}: REPLICAOF|told {name} to stop|{name} became a repl")
+                order = re.compile(rf"{name}: REPLICAOF|to demote {name} to|{name} became a repl")
                 texts = (e["text"] for e in major if since_us <= e["time"] <= new.time_us)
                 if not any(map(order.search, texts)):
                     yield f"nothing tells of the demotion of {name} at {new.time_us} us"
