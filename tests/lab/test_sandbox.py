@@ -187,7 +187,7 @@ def test_hostile_links_get_one_message(sandbox: Open) -> None:
         (link("nodes a\nconfig a: include /etc/passwd"), "Line 2: expected a directive"),
         (link(MARKUP), MARKUP[:20]),
     ]:
-        page.locator(".notice").evaluate("(notice) => notice.replaceChildren()")
+        page.locator(".notice:not(.advice)").evaluate("(notice) => notice.replaceChildren()")
         page.evaluate("(fragment) => { location.hash = fragment; }", fragment)
         if "damaged" not in message:
             click(page, "Run this scenario")

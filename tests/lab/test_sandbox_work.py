@@ -186,7 +186,7 @@ def test_two_primaries_leave_the_outcome_open_and_a_heal_shows_the_loss(browser:
         assert "outcome open" in page.inner_text(".heading")
         assert "The outcome is open: n1 and n2" in page.inner_text(".inspector")
         page.keyboard.press("End")
-        page.get_by_role("button", name="Heal").dblclick()
+        page.get_by_role("button", name="Heal", exact=True).dblclick()
         page.locator(".chip", has_text="writes lost").wait_for()
         wait_for_run(page)
         assert scenario(page).count("heal") == 1
