@@ -440,7 +440,6 @@ class Sandbox {
       const [label, type] = REMEDIES[note.type] ?? [];
       const button = label && control(label, () => this.#edit({ type }));
       sidebar.notify("alert", html("p", {}, note.text), button);
-      if (NARROW.matches && button) fill(this.advice, [...sidebar.message.children]);
       if (note.line) sidebar.editor.mark(note.line, "wrong");
     } else {
       sidebar.notify("", ...notes.map(({ text }) => html("p", {}, text)));
