@@ -181,7 +181,8 @@ class Memory(Integer):
     expected = "argument must be a memory value"
 
     def number(self, word: str) -> int:
-        if self.low < 0 and word.startswith("-") and self._strict.fullmatch(word):
+        # Where -1 means "no limit", a negative number is read, and then checked for its range.
+        if self.low == -1 and word.startswith("-") and self._strict.fullmatch(word):
             return int(word)
         try:
             return parse_memory(word)
