@@ -1,5 +1,6 @@
 """A student takes each lesson in Chromium, from the first screen, and never asks for a solution."""
 
+import itertools
 import re
 from typing import Any
 
@@ -31,6 +32,8 @@ def try_lines(page: Any, answer: str) -> str:
 def test_a_lesson_can_be_finished(browser: Any, lesson: Document) -> None:
     [task] = (block for block in lesson["blocks"] if block["type"] == "task")
     predictions = sum(block["type"] == "predict" for block in lesson["blocks"])
+    # A time before the command or after the run is handed back, and the student then tries another.
+    guesses = itertools.cycle(["3,0", "5,5", "8,0", "12,0", "20,0", "40,0", "1,0"])
     with course_page(browser, "laptop") as page:
         page.click(f'.entries a[href^="#lesson/"]:has-text("{lesson["title"]}")')
         while step := wait_for_step(page):
@@ -38,7 +41,8 @@ def test_a_lesson_can_be_finished(browser: Any, lesson: Document) -> None:
             if step == "question" and page.get_by_role("radio").count():
                 page.get_by_role("radio").first.check()
             elif step == "question":
-                page.get_by_label("Your answer").press_sequentially("3,0")
+                page.get_by_label("Your answer").clear()
+                page.get_by_label("Your answer").press_sequentially(next(guesses))
             elif step == "task":
                 assert try_lines(page, expand(task["wrong"][0])[0]).startswith("Not yet:")
                 assert try_lines(page, expand(task["right"][0])[-1]).startswith("Solved.")
