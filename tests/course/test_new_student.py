@@ -33,7 +33,7 @@ def test_a_lesson_can_be_finished(browser: Any, lesson: Document) -> None:
     [task] = (block for block in lesson["blocks"] if block["type"] == "task")
     predictions = sum(block["type"] == "predict" for block in lesson["blocks"])
     # A time before the command or after the run is handed back, and the student then tries another.
-    guesses = itertools.cycle(["3,0", "5,5", "8,0", "12,0", "20,0", "40,0", "1,0"])
+    guesses = itertools.cycle(f"{seconds},5" for seconds in range(3, 41))
     with course_page(browser, "laptop") as page:
         page.click(f'.entries a[href^="#lesson/"]:has-text("{lesson["title"]}")')
         while step := wait_for_step(page):
