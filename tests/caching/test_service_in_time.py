@@ -4,6 +4,7 @@ They pass on Redis with real waits, so each way to move the clock predicts that.
 """
 
 import contextlib
+import threading
 import time
 from collections import Counter
 
@@ -11,6 +12,7 @@ import pytest
 import redis
 
 from pyredis.caching import Cache, OverloadError, UnavailableError, cached
+from pyredis.caching.changes import Changes
 from tests.caching.helpers import WAYS, broken, counter, eventually, moved_time
 
 
@@ -142,6 +144,28 @@ def test_a_failed_invalidation_is_repeated(service):
     service.wait(1.5)
     cache.get("another key")
     assert not service.client.exists("cache:k")
+
+
+def test_a_jump_during_a_failing_repetition_counts(service, monkeypatch):
+    has_failed, has_jumped = threading.Event(), threading.Event()
+    try_all = Changes._try_all
+
+    async def slowly(self):
+        result = await try_all(self)
+        has_failed.set()
+        has_jumped.wait(30)
+        return result
+
+    monkeypatch.setattr(Changes, "_try_all", slowly)
+    cache = service.warm(ttl=9, retry_after=1)
+    with service.refusing():
+        with pytest.raises(UnavailableError):
+            cache.invalidate("k")
+        assert has_failed.wait(30)
+    service.wait(1.5)
+    has_jumped.set()
+    cache.get("another key")
+    eventually(lambda: not service.client.exists("cache:k"))
 
 
 def test_a_write_that_commits_after_its_failure_is_seen(service):
