@@ -7,6 +7,12 @@ from pyredis.caching.scripts import DELETE_OLDER
 from tests.caching.helpers import broken
 
 KEYS = [f"key{number}" for number in range(200)]
+# A second after a deletion, a timer checks it. That script is sent by its digest or its source.
+TIMED = [
+    name.encode()
+    for script in (DELETE_OLDER, DELETE_OLDER.batched)
+    for name in (script.digest, script.source)
+]
 
 
 @pytest.fixture
@@ -19,7 +25,7 @@ def sends(monkeypatch):
 
         def counted(self, command, *args, **options):
             wire = b"".join(command)
-            if b"EVAL" in wire and DELETE_OLDER.digest.encode() not in wire:
+            if b"EVAL" in wire and not any(name in wire for name in TIMED):
                 found.append(command)
             return send(self, command, *args, **options)
 
