@@ -1,8 +1,8 @@
 """The manual's page with the status of every Redis command, in Markdown.
 
-The command names come from ``redis-commands.txt``. Each status is computed:
+The names and releases come from the declarations of the commands. Each status is computed:
 
-1. *missing*: neither the standalone nor the cluster command table has the command.
+1. *missing*: ``pyredis/protocol/specs/left_out.py`` or ``omissions.py`` lists the command.
 2. *differs*: a row of ``differential/differences.py`` names it (all HELP subcommands share one
    row), or ``MISSING_REASONS`` lists functionality that it lacks.
 3. *done*: everything else.
@@ -17,9 +17,14 @@ from typing import Final
 
 from compat.differential.differences import ROWS
 from compat.differential.generate import Generator
-from compat.specs import names
-from pyredis.cluster.server.commands import command_table as cluster_table
+from compat.omissions import missing_commands
+from compat.specs import declared
 from pyredis.commands.table import command_table
+from pyredis.protocol.specs.registry import Spec
+from pyredis.protocol.specs.releases import numbers
+
+_OLDEST: Final = (7, 0)
+"""The commands of this release and of all earlier ones share a section."""
 
 TRANSACTION: Final = ("MULTI", "EXEC", "DISCARD", "WATCH", "UNWATCH")
 """The commands that the harness itself sends around the generated ones."""
@@ -37,7 +42,7 @@ class Command:
     """One row of the matrix."""
 
     name: str
-    since: str
+    section: str
     state: str
     checked_by: str
 
@@ -49,21 +54,28 @@ class Command:
 
 def matrix() -> list[Command]:
     """Return the status of every Redis command."""
-    table = command_table()
-    tables = table, cluster_table()
-    here = {entry.spec.name for each in tables for entry in each.all(with_families=True)}
-    generator = Generator(table.all(with_families=True))
+    generator = Generator(command_table().all(with_families=True))
     compared = {name for group in generator.templates.values() for name, _ in group}
     compared |= {template.name for template in generator.blocking} | set(TRANSACTION)
-    return [
-        Command(
-            name,
-            since,
-            _state(name) if name in here else "missing",
-            ("harness" if name in compared else "own tests") if name in here else "",
-        )
-        for name, since in names()
-    ]
+    commands = []
+    for spec in sorted(declared(), key=_place):
+        checked_by = "harness" if spec.name in compared else "own tests"
+        commands.append(Command(spec.name, _section(spec), _state(spec.name), checked_by))
+    return commands + [Command(name, "Left out", "missing", "") for name in missing_commands()]
+
+
+def _place(spec: Spec) -> tuple[bool, tuple[int, ...], str]:
+    """Return the key that sorts commands by their section, and then by name."""
+    release = () if spec.is_valkey_only else max(numbers(spec.since), _OLDEST)
+    return spec.is_valkey_only, release, spec.name
+
+
+def _section(spec: Spec) -> str:
+    if spec.is_valkey_only:
+        return "Only in Valkey"
+    if numbers(spec.since) <= _OLDEST:
+        return "Redis {}.{} and before".format(*_OLDEST)
+    return "New in {}.{}".format(*numbers(spec.since))
 
 
 def _state(name: str) -> str:
@@ -78,9 +90,9 @@ def _state(name: str) -> str:
 
 
 def page() -> str:
-    """Return the page of the manual: the counts by version, then every command."""
+    """Return the page of the manual: the counts by section, then every command."""
     commands = matrix()
-    versions = list(dict.fromkeys(command.since for command in commands))
+    sections = list(dict.fromkeys(command.section for command in commands))
     kinds = ("done", "differs", "missing")
     lines = [
         "# Command matrix",
@@ -89,22 +101,19 @@ def page() -> str:
         "the differential test.",
         "*Differs* is from Redis 8.12. Commands of Sentinel and of bundled modules are not listed.",
         "",
-        "| new in | done | differs | missing |",
+        "| commands | done | differs | missing |",
         "|---|---:|---:|---:|",
     ]
-    for version in versions:
-        counts = Counter(command.kind for command in commands if command.since == version)
-        shown = f"{version} and before" if version == versions[0] else version
-        lines.append(f"| {shown} | " + " | ".join(str(counts[kind]) for kind in kinds) + " |")
+    for section in sections:
+        counts = Counter(command.kind for command in commands if command.section == section)
+        lines.append(f"| {section} | " + " | ".join(str(counts[kind]) for kind in kinds) + " |")
     counts = Counter(command.kind for command in commands)
     lines.append("| all | " + " | ".join(str(counts[kind]) for kind in kinds) + " |")
-    for version in versions:
-        title = f"Redis {version} and before" if version == versions[0] else f"New in {version}"
-        title = "Only in Valkey 9.1" if version == "Valkey" else title
-        lines += ["", f"## {title}", "", "| command | state | compared by |", "|---|---|---|"]
+    for section in sections:
+        lines += ["", f"## {section}", "", "| command | state | compared by |", "|---|---|---|"]
         lines += [
             f"| {command.name} | {command.state} | {command.checked_by} |"
             for command in commands
-            if command.since == version
+            if command.section == section
         ]
     return "\n".join(lines) + "\n"

@@ -10,6 +10,9 @@ is missing that is not listed here, and if something listed here is not missing.
 pyredis exist only in cluster mode, so the test includes a cluster node's commands.
 ``tests/compat/behavior/`` checks the lists of fields, DEBUG subcommands and Lua globals.
 
+``tests/protocol/specs/test_left_out.py`` needs no real server, and fails if a command or directive
+is both implemented and listed.
+
 What is missing is refused. Before you add an entry, find out whether a well-known tool ignores that
 refusal and goes on, as ``redis-cli --ldb`` would after an error to SCRIPT DEBUG.
 """
@@ -129,6 +132,13 @@ NOT_IN_REDIS: Final = {
     """,
 }
 """The directives that Redis 8.8 does not have, by where they come from."""
+
+
+def missing_commands() -> list[str]:
+    """Return the commands that are listed here or in ``left_out.py``, named as in their specs."""
+    names = {name.decode() for name in left_out.BY_COMMAND if not name.startswith(b"@")}
+    names |= {name for name in LISTED if "|" in name and " " not in name}
+    return sorted(name.upper().replace("|", " ") for name in names)
 
 
 def references() -> list[str]:

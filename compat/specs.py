@@ -1,5 +1,9 @@
 """Which commands Redis has, and which facts of their specs are compared.
 
+The commands and their releases are taken from pyredis' declarations. Real servers check those:
+``tests/protocol/specs/test_specs.py`` asks Redis 8.8, ``tests/compat/test_newer_servers.py`` asks
+Valkey 9.1, and ``compat/recording/`` has the COMMAND DOCS of Redis 8.12.
+
 pyredis has its own wording of the documentation, so only the versions in a command's history and
 the formulas in its complexity are compared. Subcommands are compared under their own names.
 Valkey's options are left out.
@@ -7,13 +11,14 @@ Valkey's options are left out.
 
 import re
 from functools import cache
-from pathlib import Path
 from typing import Any, Final
 
 from compat.environments import reference_release
+from pyredis.cluster.server.commands import command_table
+from pyredis.protocol.specs.registry import Spec
 from pyredis.protocol.specs.releases import Release
 
-NAMES: Final = Path(__file__).with_name("redis-commands.txt")
+_OWN_COMMAND: Final = "CLUSTER WHY"
 _INFO_FIELDS: Final = "name arity flags first last step categories tips key_specs".split()
 FORMULA: Final = re.compile(rb"O\((?:[^()]|\([^()]*\))*\)")
 _NEWER_FLAGS: Final = (b"script_runner", b"incomplete")  # 8.12 has them on more commands
@@ -25,19 +30,16 @@ _NOT_COMPARED: Final = {
 }
 
 
-def names() -> list[tuple[str, str]]:
-    """Return (name, version that introduced it) for all commands, by version and name."""
-    sections: dict[str, str] = {}
-    version = ""
-    for line in NAMES.read_text().splitlines():
-        if line.startswith(" "):
-            sections[version] = sections.get(version, "") + line
-        elif line and not line.startswith("#"):
-            version = line
+def declared() -> list[Spec]:
+    """Return the specs of the commands that pyredis shares with Redis or Valkey.
+
+    Of the modules, only vector sets count, since the others are not part of ``redis-server``.
+    """
+    specs = [entry.spec for entry in command_table().all(with_families=True)]
     return [
-        (" ".join(name.split()), version)
-        for version, section in sections.items()
-        for name in section.split(",")
+        spec
+        for spec in specs
+        if spec.name != _OWN_COMMAND and ("module" not in spec.flags or spec.group == "vectorset")
     ]
 
 
@@ -48,7 +50,8 @@ def in_reference() -> frozenset[str]:
 
 @cache
 def _in_release(release: Release) -> frozenset[str]:
-    return frozenset(name for name, since in names() if since[0].isdigit() and release.has(since))
+    of_redis = [spec for spec in declared() if not spec.is_valkey_only]
+    return frozenset(spec.name for spec in of_redis if release.has(spec.since))
 
 
 def plain(reply: Any) -> Any:

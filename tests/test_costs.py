@@ -48,7 +48,7 @@ def test_no_input_takes_long() -> None:
 
 def test_no_new_command_is_left_out() -> None:
     specs = [entry.spec for entry in cluster_table().all() if not entry.children]
-    new = {spec.name for spec in specs if not RELEASES["7.4"].has_command(spec.name, spec.since)}
+    new = {spec.name for spec in specs if not spec.is_in(RELEASES["7.4"])}
     new |= {name for family in FAMILIES for name in family.commands()}
     new |= {"XADD", "BITOP", "SET", "XREADGROUP", "ZUNION"}  # for their new options
     assert new <= {entry.spec.name for entry in targets(new=True)}

@@ -253,6 +253,7 @@ def _perform(ctx: ClusterContext, function: Callable[..., Reply], *arguments: by
     flags="stale loading",
     tips="nondeterministic_output",
     since="8.2.0",
+    valkey="8.0.0",
     complexity="O(N log N) for a shard with N slots.",
     usage="<SLOTSRANGE start-slot end-slot|ORDERBY metric [LIMIT limit] [ASC|DESC]>",
 )

@@ -41,7 +41,7 @@ _LARGE_SLOTS_MAX: Final = 256  # Each such slot costs a pass over the key index.
     keys=first("not_key"),
     acl="keyspace",
     tips="nondeterministic_output request_policy:special response_policy:special",
-    since="9.1.0",
+    valkey="9.1.0",
     complexity="O(N) to visit N keys.",
     usage="cursor:string [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]",
 )
@@ -121,7 +121,7 @@ def _select(ctx: ClusterContext, names: list[bytes], options: ScanOptions) -> li
     arity=-3,
     flags="write admin no_async_loading",
     acl="keyspace",
-    since="9.0.0",
+    valkey="9.0.0",
     complexity="O(N) to delete N keys.",
     usage="slot [flush-type=<ASYNC | SYNC>]",
 )

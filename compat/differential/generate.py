@@ -53,7 +53,6 @@ from compat.differential.values import (
 from compat.environments import reference_release
 from compat.specs import in_reference
 from pyredis.protocol.specs.registry import Entry
-from pyredis.protocol.specs.releases import VALKEY_ONLY
 from pyredis.protocol.specs.synopsis import Argument, arguments
 
 Maker = Callable[[Random, Argv], None]
@@ -118,7 +117,7 @@ class Generator:
                 continue
             if spec.group in (*skip, "vectorset"):
                 continue  # vector sets have recipes
-            if not (spec.name in in_reference() or (with_valkey and spec.name in VALKEY_ONLY)):
+            if not (spec.name in in_reference() or (with_valkey and spec.is_valkey_only)):
                 continue
             if spec.name.split(" ")[-1] in _RARE:
                 self.weights[spec.name] = 0.1

@@ -67,7 +67,7 @@ def as_announced(text: str, engine: Engine) -> str:
 
 def _database_line(line: str, release: Release) -> str:
     """Rename or omit the number of hashes that have a field with a TTL."""
-    if not release.has_command("HEXPIRE", "7.4"):
+    if not (release.has("7.4") or release.is_valkey("9.0")):
         return line.partition(",subexpiry=")[0]
     if release.product == "valkey":
         return line.replace("subexpiry", "keys_with_volatile_items")

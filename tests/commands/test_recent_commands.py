@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from compat.specs import names
+from compat.specs import declared
 from pyredis import local
 from pyredis.local.waiting import wait_until
 from pyredis.protocol.client.blocking import ClientError
@@ -90,8 +90,10 @@ def state(call: Callable[..., Any]) -> list[Any]:
 
 
 def test_every_command_has_a_case() -> None:
-    recent = {name.split()[0] for name, since in names() if since in ("8.10", "8.12")}
-    assert recent <= {case.line.split()[0] for case in CASES}
+    specs = [spec for spec in declared() if not spec.is_valkey_only]
+    recent = {spec.name.split()[0] for spec in specs if spec.since.startswith(("8.10.", "8.12."))}
+    untested = recent - {case.line.split()[0] for case in CASES}
+    assert not untested, f"Add a request for each to WRITES or READS in {__file__}."
 
 
 @every_write

@@ -8,8 +8,10 @@ from typing import Any
 import pytest
 
 from compat import omissions
+from compat.specs import declared
 from compat.wire import WireClient
 from pyredis import local
+from pyredis.protocol.specs.releases import RELEASES, numbers
 from pyredis.tools import backup
 from tests.support import ServerProcess, new_client
 
@@ -63,6 +65,18 @@ def state(client: WireClient) -> list[Any]:
 
 def test_everything_that_is_missing_has_a_reason() -> None:
     assert omissions.all_missing() == omissions.LISTED
+
+
+def test_the_commands_declare_the_releases_of_valkey(servers: dict[str, WireClient]) -> None:
+    for spec in declared():
+        if spec.name == "CLUSTER SYNCSLOTS":
+            continue  # Valkey uses this name for its own protocol, which pyredis lacks.
+        hint = f"Correct valkey= in the declaration of {spec.name}."
+        reply = servers["valkey"]("COMMAND", "DOCS", spec.wire_name)
+        assert spec.is_in(RELEASES["valkey-9.1"]) == bool(reply), hint
+        if reply and spec.valkey:
+            docs = dict(zip(reply[1][::2], reply[1][1::2], strict=True))
+            assert numbers(spec.valkey) == numbers(docs[b"since"].decode()), hint
 
 
 def test_the_command_lists_what_is_not_decided(

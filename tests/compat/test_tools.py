@@ -5,11 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from compat import command_matrix, dropin, programs, specs, suites
+from compat import command_matrix, dropin, programs, suites
 from compat.environments import distinct_test
-from pyredis.cluster.server.commands import command_table as cluster_table
-from pyredis.commands.table import command_table
-from pyredis.protocol.specs.releases import VALKEY_ONLY
 
 
 @pytest.mark.parametrize(
@@ -90,45 +87,6 @@ def test_one_broken_case_fails_a_test_of_another_project() -> None:
     assert dropin.share(cases, broken=cases[:1]).startswith("1 of the 2 distinct tests")
 
 
-def test_command_names_are_unique() -> None:
-    names = specs.names()
-    assert len(names) == len(set(names)) == len({name for name, _ in names})
-    assert ("CLIENT NO-TOUCH", "7.2") in names
-    assert ("GET", "7.0") in names
-
-
-def test_every_command_is_listed_with_its_origin() -> None:
-    listed = {name for name, _ in specs.names()}
-    missing = sorted({entry.spec.name for entry in command_table().all()} - listed)
-    assert not missing, (
-        f"Add {', '.join(missing)} to compat/redis-commands.txt: under the release of Redis that "
-        'has it, or else under "Valkey".'
-    )
-
-
-def test_new_commands_have_the_version_of_their_spec() -> None:
-    since = {entry.spec.name: entry.spec.since for entry in command_table().all()}
-    for name, version in specs.names():
-        if name in since and version not in ("7.0", "Valkey"):
-            hint = f'compat/redis-commands.txt has {name} in {version}: write since="{version}.0"'
-            assert since[name].startswith(f"{version}."), hint
-
-
-def test_both_lists_of_the_commands_of_valkey_agree() -> None:
-    listed = {name for name, version in specs.names() if version == "Valkey"}
-    expected = {}
-    for entry in cluster_table().all():
-        name = entry.spec.name
-        container, _, subcommand = name.partition(" ")
-        is_covered_by_container = bool(subcommand) and container in listed
-        if name in listed and not is_covered_by_container:
-            expected[name] = entry.spec.since.rpartition(".")[0]
-    assert expected == VALKEY_ONLY, (
-        "VALKEY_ONLY in pyredis/protocol/specs/releases.py must have the commands that are under "
-        '"Valkey" in compat/redis-commands.txt, each with the release of its spec.'
-    )
-
-
 def test_the_matrix_gives_the_state_of_each_command() -> None:
     lines = command_matrix.page().splitlines()
     assert "| GET | done | harness |" in lines
@@ -138,6 +96,15 @@ def test_the_matrix_gives_the_state_of_each_command() -> None:
     assert "| ACL HELP | differs: help texts (pyredis has its own) | own tests |" in lines
     for start in ("COPY | differs: COPY of a vector set (", "OBJECT ENCODING | differs: "):
         assert any(line.startswith(f"| {start}") for line in lines), start
+
+
+def test_the_matrix_has_each_command_under_its_release() -> None:
+    sections = {command.name: command.section for command in command_matrix.matrix()}
+    assert sections["GET"] == "Redis 7.0 and before"
+    assert sections["CLUSTER SLOT-STATS"] == "New in 8.2"
+    assert sections["LMOVEM"] == "New in 8.10"
+    assert sections["COMMANDLOG GET"] == "Only in Valkey"
+    assert not sections.keys() & {"JSON.GET", "CLUSTER WHY"}
 
 
 def test_every_program_has_its_job() -> None:

@@ -165,4 +165,15 @@ def test_rarely_needed_modules_are_not_imported() -> None:
         "table.command_table(); print(*sys.modules)"
     )
     imported = subprocess.check_output([sys.executable, "-c", program], text=True).split()
-    assert not {"hashlib", "json", "sortedcontainers", "xxhash"}.intersection(imported)
+    for module in ("hashlib", "json", "sortedcontainers", "xxhash"):
+        if module in imported:
+            # With None in its place, importing the module raises, and so shows who imports it.
+            blocked = f"import sys; sys.modules[{module!r}] = None; {program}"
+            failed = subprocess.run(
+                [sys.executable, "-c", blocked], capture_output=True, text=True, check=False
+            )
+            pytest.fail(
+                f"{failed.stderr}\nEvery server would import {module} at its start. Import it "
+                "in the function that needs it, under `with importing():` (see CONTRIBUTING.md).",
+                pytrace=False,
+            )

@@ -198,7 +198,7 @@ def client_reply(ctx: Context, mode: bytes) -> Reply:
     "CLIENT CAPA",
     arity=-3,
     flags="noscript loading stale allow_busy",
-    since="8.0.0",
+    valkey="8.0.0",
     complexity="O(1)",
     usage="capability [capability ...]",
 )
@@ -218,7 +218,7 @@ def client_capa(ctx: Context, *capabilities: bytes) -> Reply:
     "CLIENT IMPORT-SOURCE",
     arity=3,
     flags="noscript loading stale",
-    since="8.1.0",
+    valkey="8.1.0",
     complexity="O(1)",
     usage="enabled=<ON | OFF>",
 )

@@ -156,6 +156,7 @@ def incrbyfloat(ctx: Context, key: bytes, increment: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW access update"),
     since="8.8.0",
+    valkey="9.2.0",
     complexity="O(1)",
     usage="key [increment=<BYFLOAT float:double | BYINT integer:integer>] [SATURATE] "
     "[LBOUND lowerbound] [UBOUND upperbound] [expiration=<EX seconds | PX milliseconds | "

@@ -35,6 +35,7 @@ _SETTING_COST: Final = (
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_SETTING_COST,
     usage=f"key seconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
@@ -49,6 +50,7 @@ def hexpire(ctx: Context, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_SETTING_COST,
     usage=f"key milliseconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
@@ -63,6 +65,7 @@ def hpexpire(ctx: Context, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_SETTING_COST,
     usage=f"key unix-time-seconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
@@ -77,6 +80,7 @@ def hexpireat(ctx: Context, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_SETTING_COST,
     usage=f"key unix-time-milliseconds [NX|XX|GT|LT] {_FIELDS_USAGE}",
 )
@@ -91,6 +95,7 @@ def hpexpireat(ctx: Context, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_COMPLEXITY,
     usage=f"key {_FIELDS_USAGE}",
 )
@@ -109,6 +114,7 @@ def hpersist(ctx: Context, key: bytes, *args: bytes) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_COMPLEXITY,
     usage=f"key {_FIELDS_USAGE}",
 )
@@ -124,6 +130,7 @@ def httl(ctx: Context, key: bytes, *args: bytes) -> Reply:
     keys=first("RO access"),
     tips="nondeterministic_output",
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_COMPLEXITY,
     usage=f"key {_FIELDS_USAGE}",
 )
@@ -138,6 +145,7 @@ def hpttl(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="readonly fast",
     keys=first("RO access"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_COMPLEXITY,
     usage=f"key {_FIELDS_USAGE}",
 )
@@ -152,6 +160,7 @@ def hexpiretime(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="readonly fast",
     keys=first("RO access"),
     since="7.4.0",
+    valkey="9.0.0",
     complexity=_COMPLEXITY,
     usage=f"key {_FIELDS_USAGE}",
 )
@@ -169,6 +178,7 @@ def hpexpiretime(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW access update"),
     since="8.0.0",
+    valkey="9.0.0",
     complexity=_SETTING_COST,
     usage="key [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|"
     f"PERSIST] {_FIELDS_USAGE}",
@@ -212,6 +222,7 @@ def hgetex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW access delete"),
     since="8.0.0",
+    valkey="9.1.0",
     complexity=_COMPLEXITY,
     usage=f"key {_FIELDS_USAGE}",
 )
@@ -246,6 +257,7 @@ def hgetdel(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="write denyoom fast",
     keys=first("RW update"),
     since="8.0.0",
+    valkey="9.0.0",
     complexity=_SETTING_COST,
     usage="key [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|"
     "PXAT unix-time-milliseconds|KEEPTTL] FIELDS numfields field value [field value ...]",

@@ -45,6 +45,7 @@ _COMPLEXITY: Final = (
     flags="write fast",
     keys=first("RW delete"),
     since="8.2.0",
+    valkey="9.2.0",
     complexity=_COMPLEXITY,
     usage="key [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
 )
@@ -74,6 +75,7 @@ def xdelex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     flags="write fast",
     keys=first("RW update delete"),
     since="8.2.0",
+    valkey="9.2.0",
     complexity=_COMPLEXITY,
     usage="key group [KEEPREF | DELREF | ACKED] IDS numids id [id ...]",
 )

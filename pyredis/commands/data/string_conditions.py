@@ -54,6 +54,7 @@ def digest(ctx: Context, key: bytes) -> Reply:
     flags="write fast",
     keys=first("RW delete variable_flags"),
     since="8.4.0",
+    valkey="9.2.0",
     complexity="O(1), plus O(N) to compare or hash a string of N bytes.",
     usage="key [IFEQ ifeq-value|IFNE ifne-value|IFDEQ ifdeq-digest|IFDNE ifdne-digest]",
 )
@@ -82,7 +83,7 @@ def delex(ctx: Context, key: bytes, *args: bytes) -> Reply:
     arity=3,
     flags="write fast",
     keys=first("RM delete"),
-    since="9.0.0",
+    valkey="9.0.0",
     complexity="O(1)",
     usage="key value",
 )
@@ -107,6 +108,7 @@ def _delete(ctx: Context, key: bytes) -> int:
     keys=(KeySpec(("OW", "update"), AtIndex(1), KeyCount(step=2)),),
     tips="request_policy:multi_shard response_policy:all_succeeded",
     since="8.4.0",
+    valkey="9.1.0",
     complexity="O(N) for N keys in the request.",
     usage="numkeys key value [key value ...] [NX|XX] [EX seconds|PX milliseconds|"
     "EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL]",

@@ -124,7 +124,7 @@ def slowlog_help(ctx: Context) -> Reply:
     return help_reply(ctx, "SLOWLOG")
 
 
-@command("COMMANDLOG", arity=-2, since="8.1.0", complexity="Depends on subcommand.")
+@command("COMMANDLOG", arity=-2, valkey="8.1.0", complexity="Depends on subcommand.")
 def commandlog(ctx: Context) -> Reply:
     """Shows the logs of slow commands, large requests and large replies. From Valkey."""
     raise Error("ERR wrong number of arguments for 'commandlog' command")
@@ -135,7 +135,7 @@ def commandlog(ctx: Context) -> Reply:
     arity=4,
     flags="admin loading stale",
     tips="request_policy:all_nodes nondeterministic_output",
-    since="8.1.0",
+    valkey="8.1.0",
     complexity="O(N) to list N entries.",
     usage=f"count {_TYPE}",
 )
@@ -150,7 +150,7 @@ def commandlog_get(ctx: Context, count: bytes, kind: bytes) -> Reply:
     arity=3,
     flags="admin loading stale",
     tips="request_policy:all_nodes response_policy:agg_sum nondeterministic_output",
-    since="8.1.0",
+    valkey="8.1.0",
     complexity="O(1)",
     usage=_TYPE,
 )
@@ -164,7 +164,7 @@ def commandlog_len(ctx: Context, kind: bytes) -> Reply:
     arity=3,
     flags="admin loading stale",
     tips="request_policy:all_nodes response_policy:all_succeeded",
-    since="8.1.0",
+    valkey="8.1.0",
     complexity="O(N) to discard N entries.",
     usage=_TYPE,
 )
@@ -174,7 +174,7 @@ def commandlog_reset(ctx: Context, kind: bytes) -> Reply:
     return OK
 
 
-@command("COMMANDLOG HELP", arity=2, flags="loading stale", since="8.1.0", complexity="O(1)")
+@command("COMMANDLOG HELP", arity=2, flags="loading stale", valkey="8.1.0", complexity="O(1)")
 def commandlog_help(ctx: Context) -> Reply:
     """Explains the subcommands."""
     return help_reply(ctx, "COMMANDLOG")

@@ -171,7 +171,7 @@ def script_exists(ctx: DataContext, *shas: bytes) -> Reply:
 
 
 @command(
-    "SCRIPT SHOW", arity=3, flags="noscript stale", since="8.0.0", complexity="O(1)", usage="sha1"
+    "SCRIPT SHOW", arity=3, flags="noscript stale", valkey="8.0.0", complexity="O(1)", usage="sha1"
 )
 def script_show(ctx: DataContext, sha: bytes) -> Reply:
     """Returns the source of a script in the cache. From Valkey."""

@@ -4,6 +4,8 @@ Their commands are unknown, so a client that probes for one takes its fallback, 
 which feature is missing. ACL rules may name them, so that the users of another server load. Their
 directives accept only the values that switch the feature off, so that a stock configuration starts
 and a protection is never dropped silently. A directive that only tunes the feature has no effect.
+
+A name here stands in for a declaration, so delete it when you implement the command or directive.
 """
 
 from collections.abc import Mapping, Sequence

@@ -32,7 +32,7 @@ from pyredis.protocol.specs.keys import (
     key_position,
     keys_at,
 )
-from pyredis.protocol.specs.releases import NEWEST
+from pyredis.protocol.specs.releases import NEWEST, Release
 from pyredis.protocol.specs.secrets import Secrets
 
 Handler = Callable[..., Any]
@@ -83,7 +83,9 @@ def after(flags: str, word: str, start: int) -> tuple[KeySpec, ...]:
 class Spec:
     """The static description of one command: its handler, arity, flags, keys and documentation.
 
-    ``name`` is upper case, with a space before a subcommand.
+    ``name`` is upper case, with a space before a subcommand. ``since`` is the version that COMMAND
+    DOCS shows: that of Redis, or that of Valkey if ``is_valkey_only``. ``valkey`` is the release of
+    Valkey that added the command, or "" if Valkey inherited it from Redis or lacks it.
     """
 
     name: str
@@ -102,6 +104,8 @@ class Spec:
     replaced_by: str = ""
     deprecated_since: str = ""
     secrets: Secrets | None = None
+    valkey: str = ""
+    is_valkey_only: bool = False
 
     @property
     def summary(self) -> str:
@@ -112,6 +116,14 @@ class Spec:
     def wire_name(self) -> str:
         """The name in COMMAND replies and error texts: ``config|get``."""
         return wire_name(self.name)
+
+    def is_in(self, release: Release) -> bool:
+        """Return whether a server that announces this release has the command."""
+        if release is NEWEST:
+            return True
+        if self.valkey and release.product == "valkey":
+            return release.is_valkey(self.valkey)
+        return not self.is_valkey_only and release.has(self.since)
 
 
 _IMPLIED = {
@@ -155,7 +167,8 @@ class CommandGroup:
         keys: tuple[KeySpec, ...] = (),
         acl: str | None = None,
         tips: str = "",
-        since: str,
+        since: str = "",
+        valkey: str = "",
         complexity: str,
         usage: str = "",
         history: Sequence[tuple[str, str]] = (),
@@ -167,10 +180,16 @@ class CommandGroup:
     ) -> Callable[[H], H]:
         """Return a decorator that records a ``Spec`` for a handler.
 
+        ``since`` is the release of Redis that added the command; omit it if only Valkey has the
+        command. ``valkey`` is the release of Valkey that added it; omit it if Valkey lacks the
+        command or inherited it from Redis 7.2. Raises ValueError if both are omitted.
+
         ``deprecated`` names the replacement command. ``acl`` overrides the module's ACL categories.
         ``internal`` marks commands meant for servers and tests (``syscmd`` in COMMAND DOCS).
         ``secrets`` locates the arguments to redact.
         """
+        if not since and not valkey:
+            raise ValueError(f"{name} needs the release that added it: since=, valkey= or both")
         doc_flags = []
         if deprecated:
             doc_flags.append("deprecated")
@@ -188,7 +207,7 @@ class CommandGroup:
                 categories=frozenset(IRREGULAR_CATEGORIES.get(name, categories)),
                 tips=tuple(tips.split()),
                 group=self.name if group is None else group,
-                since=since,
+                since=since or valkey,
                 complexity=complexity,
                 usage=usage,
                 handler=handler,
@@ -197,6 +216,8 @@ class CommandGroup:
                 replaced_by=deprecated,
                 deprecated_since=deprecated_since,
                 secrets=secrets,
+                valkey=valkey,
+                is_valkey_only=not since,
             )
             self.specs.append(spec)
             return handler
@@ -531,7 +552,7 @@ class Table:
             return True
         if spec.name in self.catalog.family_of and not release.has_modules:
             return False
-        return release.has_command(spec.name, spec.since)
+        return spec.is_in(release)
 
     def find_shown(self, argv: Sequence[bytes]) -> Entry | None:
         """Look up a client's request like ``find``, but treat hidden commands as unknown."""

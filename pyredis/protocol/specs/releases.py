@@ -1,8 +1,9 @@
-"""The releases that a server can announce (``announced-version``), and the commands of each.
+"""The releases that a server can announce (``announced-version``).
 
 Clients choose features by the version in INFO and HELLO. By default a server announces the newest
 release, and has all commands, including those of Valkey. If it announces another one, clients see
 only the commands of that release, so a test fails where it would fail on the real server.
+Each command declares its releases beside its handler, and ``Spec.is_in`` compares them.
 
 Only whole commands and subcommands are hidden, not options. The primary's stream and the AOF may
 still use every command, so the setting never makes data unreadable.
@@ -18,27 +19,6 @@ Product = Literal["redis", "valkey", "stack"]
 
 _FORK: Final = "7.2.4"
 """The last Redis release that Valkey contains. Valkey still reports it as ``redis_version``."""
-
-VALKEY_ONLY: Final = {
-    "CLIENT CAPA": "8.0",
-    "SCRIPT SHOW": "8.0",
-    "CLIENT IMPORT-SOURCE": "8.1",
-    "COMMANDLOG": "8.1",
-    "CLUSTER FLUSHSLOT": "9.0",
-    "DELIFEQ": "9.0",
-    "CLUSTERSCAN": "9.1",
-}
-"""The commands that no Redis release has, each with the Valkey release that added it."""
-
-_IN_VALKEY: Final = {
-    **VALKEY_ONLY,
-    "CLUSTER SLOT-STATS": "8.0",
-    **dict.fromkeys(("HEXPIRE", "HPEXPIRE", "HEXPIREAT", "HPEXPIREAT", "HPERSIST"), "9.0"),
-    **dict.fromkeys(("HTTL", "HPTTL", "HEXPIRETIME", "HPEXPIRETIME", "HGETEX", "HSETEX"), "9.0"),
-    "HGETDEL": "9.1",
-    "MSETEX": "9.1",
-    **dict.fromkeys(("DELEX", "INCREX", "XACKDEL", "XDELEX"), "9.2"),
-}
 
 _STACK_MODULES: Final = {
     "stack-7.4": {"ReJSON": 20800, "bf": 20800, "timeseries": 11200, "search": 21005},
@@ -97,15 +77,6 @@ class Release(NamedTuple):
     def is_valkey(self, since: str) -> bool:
         """Return whether this is a release of Valkey, and at least the version ``since``."""
         return self.product == "valkey" and numbers(since) <= numbers(self.version)
-
-    def has_command(self, name: str, since: str) -> bool:
-        """Return whether the release has a command, given the name and version of its spec."""
-        if self is NEWEST:
-            return True
-        listed = name if name in _IN_VALKEY else name.partition(" ")[0]
-        if self.product == "valkey" and listed in _IN_VALKEY:
-            return self.is_valkey(_IN_VALKEY[listed])
-        return listed not in VALKEY_ONLY and self.has(since)
 
 
 NEWEST: Final = Release("redis", REDIS_VERSION)

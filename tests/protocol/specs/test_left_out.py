@@ -2,11 +2,31 @@
 
 import pytest
 
+from compat.omissions import LISTED
+from pyredis.cluster.server.commands import command_table
 from pyredis.config.config import Config, ConfigError
+from pyredis.config.table import TABLE, Settings
 from pyredis.protocol.specs.left_out import BY_COMMAND, DIRECTIVES
 from tests.support import new_client
 from tests.support.group import Group
 from tests.support.lines import encode
+
+
+@pytest.mark.parametrize(
+    ("path", "omitted"),
+    [
+        ("pyredis/protocol/specs/left_out.py", {*map(bytes.decode, BY_COMMAND), *DIRECTIVES}),
+        ("compat/omissions.py", LISTED),
+    ],
+    ids=["left_out", "omissions"],
+)
+def test_nothing_is_both_implemented_and_omitted(path: str, omitted: set[str]) -> None:
+    implemented = {entry.name.lower() for entry in command_table().all(with_families=True)}
+    for row in TABLE:
+        if row.attribute in Settings.__annotations__:  # The other rows only refuse a feature.
+            implemented |= {row.name, *row.aliases}
+    stale = sorted(implemented & omitted)
+    assert not stale, f"pyredis has {', '.join(stale)} now, so delete that from {path}."
 
 
 def test_each_command_is_refused_with_the_name_of_its_feature() -> None:
@@ -14,7 +34,9 @@ def test_each_command_is_refused_with_the_name_of_its_feature() -> None:
     for name, feature in BY_COMMAND.items():
         if not name.startswith(b"@"):
             reply = client(*name.upper().split(b"|"), "k")
-            assert reply.startswith(b"ERR unknown "), name
+            assert reply.startswith(b"ERR unknown "), (
+                f"Delete {name!r} from left_out.py if it exists."
+            )
             assert reply.endswith(f"({feature.refusal})".encode())
     assert b"pyredis" not in client("NOSUCH", "k") + client("ACL", "NOSUCH")
 

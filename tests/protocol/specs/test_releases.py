@@ -2,6 +2,7 @@
 
 import pytest
 
+from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.testing import FakeRedis, FakeServer, Server, UsageError
 from tests.support import new_client
 from tests.support.group import Group
@@ -30,6 +31,11 @@ def test_clients_see_only_the_commands_of_the_release(release: str, shown: str) 
             assert client(name).startswith(b"ERR wrong" if name in shown.split() else b"ERR unkn")
         assert (client("COMMAND", "INFO", name) != [None]) == (name in shown.split())
     assert bool(client("MODULE", "LIST")) == ("json.get" in shown)
+
+
+def test_a_command_must_declare_a_release() -> None:
+    with pytest.raises(ValueError, match="NEW needs the release that added it"):
+        CommandGroup("string")("NEW", arity=1, complexity="O(1)")
 
 
 def test_subcommands_and_scripts_follow_the_release() -> None:

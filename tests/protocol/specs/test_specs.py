@@ -32,7 +32,7 @@ def test_spec_matches_redis(name: str, reference: Wire) -> None:
     client("HELLO", 3)
     assert ENTRIES[name].spec.summary.endswith("."), "the docstring must begin with a sentence"
     if reference.ask(b"COMMAND", b"INFO", name.encode()) == [None]:
-        hint = "move the name to the release that has it, in compat/redis-commands.txt"
+        hint = "Redis 8.8 lacks the command, so correct or omit since= in its declaration."
         assert ENTRIES[name].spec.name not in in_reference(), hint
         return
     for word, facts in (("INFO", info_facts), ("DOCS", docs_facts)):
