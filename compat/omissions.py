@@ -135,7 +135,7 @@ NOT_IN_REDIS: Final = {
 
 
 def missing_commands() -> list[str]:
-    """Return the commands that are listed here or in ``left_out.py``, named as in their specs."""
+    """Return the commands that are listed here or in ``left_out``, named as in their specs."""
     names = {name.decode() for name in left_out.BY_COMMAND if not name.startswith(b"@")}
     names |= {name for name in LISTED if "|" in name and " " not in name}
     return sorted(name.upper().replace("|", " ") for name in names)
