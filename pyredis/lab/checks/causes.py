@@ -12,7 +12,7 @@ event by the facts that ``copies.py`` recorded when it happened:
 
 A later full sync from such a primary only spreads the loss, and has the same verdict.
 
-The analysis starts at the period (``periods.py``) of the primary that lacks the write, and goes up
+The analysis starts at the tenure (``tenures.py``) of the primary that lacks the write, and goes up
 to the last ancestor that held it. One of the first three events must have followed. If there is no
 such ancestor, the write was overwritten or its key has moved. ``copies.py`` has a worked example.
 
@@ -23,7 +23,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.lab.checks.losses import Cause, Verdict, seconds
-from pyredis.lab.checks.periods import PrimaryPeriod, StartKind
+from pyredis.lab.checks.tenures import StartKind, Tenure
 from pyredis.lab.checks.write_sets import WriteId
 
 if TYPE_CHECKING:
@@ -37,9 +37,9 @@ _NEVER_US: Final = 1 << 62
 class _Fate(NamedTuple):
     """Where a write ends up if it is followed from an owner through that owner's successors."""
 
-    period: PrimaryPeriod  # the one that still has the write, deleted it, or began without it
+    tenure: Tenure  # the one that still has the write, deleted it, or began without it
     lost_us: int = _NEVER_US
-    verdict: Verdict | None = None  # None if the period still has the write
+    verdict: Verdict | None = None  # None if the tenure still has the write
 
 
 class LossAnalysis:
@@ -55,7 +55,7 @@ class LossAnalysis:
         self._acknowledgement = client.ledger.acknowledged[number]
         self._owners = copies.owners.get(self._write, [])
 
-    def missing_on(self, primary: PrimaryPeriod) -> Verdict | None:
+    def missing_on(self, primary: Tenure) -> Verdict | None:
         """Return the cause for which a primary that serves the client lacks the write.
 
         Return None if that is not a loss, because the primary has not replaced one that had the
@@ -63,11 +63,11 @@ class LossAnalysis:
         """
         if not self._owners:
             return self._judge_never_executed()
-        lacking: list[PrimaryPeriod] = []  # the periods after the last holder, oldest first
-        for period in primary.lineage():
-            if self._was_held_by(period):
-                return self._judge_succession(period, lacking) or self._judge_overwrite(lacking)
-            lacking.insert(0, period)
+        lacking: list[Tenure] = []  # the tenures after the last holder, oldest first
+        for tenure in primary.lineage():
+            if self._was_held_by(tenure):
+                return self._judge_succession(tenure, lacking) or self._judge_overwrite(lacking)
+            lacking.insert(0, tenure)
         return self._judge_overwrite(lacking)
 
     def deleted(self) -> Verdict | None:
@@ -75,7 +75,7 @@ class LossAnalysis:
         if not self._owners:
             return None
         fate = self._final_fate()
-        return fate.verdict if self._write in fate.period.writes.deletions else None
+        return fate.verdict if self._write in fate.tenure.writes.deletions else None
 
     def missing_everywhere(self) -> Verdict:
         """Return the cause of the loss of a write that no server has.
@@ -87,15 +87,15 @@ class LossAnalysis:
         fate = self._final_fate()
         if fate.verdict is not None:
             return fate.verdict
-        current = [copy.period for copy in self._copies.of.values()]
+        current = [copy.tenure for copy in self._copies.of.values()]
         # The primary that overwrote the write may itself have been replaced, without an heir.
-        for period in (*current, fate.period.demotion.followed):
-            if period is not None and (verdict := self.missing_on(period)):
+        for tenure in (*current, fate.tenure.demotion.followed):
+            if tenure is not None and (verdict := self.missing_on(tenure)):
                 return verdict
-        if verdict := self._judge_cycle(fate.period):
+        if verdict := self._judge_cycle(fate.tenure):
             return verdict
-        node = self._copies.of[fate.period.node].node
-        if node.ended_us < fate.period.start.time_us or not node.ended_us:
+        node = self._copies.of[fate.tenure.node].node
+        if node.ended_us < fate.tenure.start.time_us or not node.ended_us:
             return Verdict.violation(f"{node.name} has not exited, but no server has the writes")
         return Verdict(
             Cause.NOT_PERSISTED,
@@ -103,10 +103,10 @@ class LossAnalysis:
             "and no file has the writes",
         )
 
-    def _judge_cycle(self, holder: PrimaryPeriod) -> Verdict | None:
+    def _judge_cycle(self, holder: Tenure) -> Verdict | None:
         """Return why a primary has copied one of its own replicas, or None if it has not.
 
-        The two then replicate from each other. No new period begins, since neither is a primary.
+        The two then replicate from each other. No new tenure begins, since neither is a primary.
         """
         overwrite = holder.writes.overwrites.get(self._write)
         if overwrite is None or overwrite.node != holder.node:
@@ -125,27 +125,25 @@ class LossAnalysis:
             return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
         return Verdict.violation(f"{node.name} acknowledged them, but no primary executed them")
 
-    def _was_held_by(self, period: PrimaryPeriod) -> bool:
-        return self._write.is_in(period.writes.ever_held)
+    def _was_held_by(self, tenure: Tenure) -> bool:
+        return self._write.is_in(tenure.writes.ever_held)
 
     # The write was in the lineage of the primary
 
-    def _judge_succession(
-        self, holder: PrimaryPeriod, lacking: list[PrimaryPeriod]
-    ) -> Verdict | None:
-        """Judge the first event that kept the write of ``holder`` from the later periods."""
+    def _judge_succession(self, holder: Tenure, lacking: list[Tenure]) -> Verdict | None:
+        """Judge the first event that kept the write of ``holder`` from the later tenures."""
         deletion = holder.writes.deletions.get(self._write)
         if deletion is not None and (not lacking or deletion.time_us <= lacking[0].start.time_us):
             return self._judge_move() if self._model.moves_keys else self._judge_deletion(holder)
         if lacking and lacking[0].start.kind is StartKind.RESTART:
             verdict = self._find_wrong_reelection(lacking) or self._judge_restart(lacking[0])
             return self._blame_import(holder, verdict)
-        for period in lacking:
-            if period.start.is_failover:
-                return self._blame_import(holder, self._judge_promotion(period))
+        for tenure in lacking:
+            if tenure.start.is_failover:
+                return self._blame_import(holder, self._judge_promotion(tenure))
         return None
 
-    def _blame_import(self, holder: PrimaryPeriod, verdict: Verdict) -> Verdict:
+    def _blame_import(self, holder: Tenure, verdict: Verdict) -> Verdict:
         """Return the verdict for a write that ``holder`` has not passed on, given the usual one."""
         is_imported = self._write.is_in(holder.writes.imported)
         if not is_imported or verdict.cause not in (Cause.NOT_REPLICATED, Cause.NOT_PERSISTED):
@@ -153,36 +151,36 @@ class LossAnalysis:
         why = f"{holder.node} had imported them atomically; {verdict.why}"
         return Verdict(Cause.UNREPLICATED_IMPORT, why)
 
-    def _find_wrong_reelection(self, lacking: list[PrimaryPeriod]) -> Verdict | None:
+    def _find_wrong_reelection(self, lacking: list[Tenure]) -> Verdict | None:
         """Return the violation if a failover should not have chosen a restarted primary again."""
-        for period in lacking:
-            if period.start.kind is StartKind.REELECTION:
-                verdict = self._judge_promotion(period)
+        for tenure in lacking:
+            if tenure.start.kind is StartKind.REELECTION:
+                verdict = self._judge_promotion(tenure)
                 if verdict.is_violation:
                     return verdict
         return None
 
-    def _judge_deletion(self, period: PrimaryPeriod) -> Verdict:
-        deletion = period.writes.deletions[self._write]
+    def _judge_deletion(self, tenure: Tenure) -> Verdict:
+        deletion = tenure.writes.deletions[self._write]
         return deletion.justification or Verdict.violation(
-            f"{period.node} deleted them at {seconds(deletion.time_us)} while running as a primary"
+            f"{tenure.node} deleted them at {seconds(deletion.time_us)} while running as a primary"
         )
 
-    def _judge_restart(self, period: PrimaryPeriod) -> Verdict:
-        start = period.start
+    def _judge_restart(self, tenure: Tenure) -> Verdict:
+        start = tenure.start
         holders = {name: peer for name, peer in start.peers.items() if self._write.is_in(peer.held)}
         if not holders:
             return Verdict(Cause.NOT_PERSISTED, start.previous_exit)
-        # A holder that has gone on to a later period does not follow the restarted server.
+        # A holder that has gone on to a later tenure does not follow the restarted server.
         replicas = [
             name
             for name, peer in holders.items()
-            if peer.period is period.parent and not peer.is_primary
+            if peer.tenure is tenure.parent and not peer.is_primary
         ]
         role = f"the primary of {' and '.join(replicas)}" if replicas else "a primary"
         why = f"{start.previous_exit}, and came back as {role}"
 
-        promoted = period.before_restarts()
+        promoted = tenure.before_restarts()
         election = promoted.start.election
         old = promoted.parent
         is_unrequested = election is not None and election.is_handover and election.request is None
@@ -192,23 +190,23 @@ class LossAnalysis:
             )
         return Verdict(Cause.RESTARTED_PRIMARY, why)
 
-    def _judge_promotion(self, period: PrimaryPeriod) -> Verdict:
-        """Judge the failover that began a period without the write."""
-        start = period.start
+    def _judge_promotion(self, tenure: Tenure) -> Verdict:
+        """Judge the failover that began a tenure without the write."""
+        start = tenure.start
         election = start.election
         assert election is not None
         passed_over = [
             name for name, peer in start.peers.items() if self._write.is_in(peer.electable)
         ]
         if passed_over:
-            return self._judge_choice(period, passed_over)
+            return self._judge_choice(tenure, passed_over)
 
-        promoted = _describe_promotion(period)
-        replaced = self._holder_replaced_by(period)
+        promoted = _describe_promotion(tenure)
+        replaced = self._holder_replaced_by(tenure)
         old = start.peers.get(replaced.node)
         if old is None:  # It is the same server, which lost the write while it was a replica.
-            return self._judge_replicas(period, f"{promoted} again")
-        if election.is_handover and period.parent is replaced and self._write.is_in(old.held):
+            return self._judge_replicas(tenure, f"{promoted} again")
+        if election.is_handover and tenure.parent is replaced and self._write.is_in(old.held):
             return Verdict.violation(f"{replaced.node} handed over, but {promoted} without them")
         if not old.fault:
             command = election.request or old.replicaof
@@ -226,56 +224,56 @@ class LossAnalysis:
             if election.request is not None and not election.is_handover:
                 return Verdict(Cause.ORDERED, f"{election.request}; {why}")
             return Verdict(Cause.TWO_PRIMARIES, f"{old.fault}; {why}")
-        return self._judge_replicas(period, f"{old.fault}; {promoted}")
+        return self._judge_replicas(tenure, f"{old.fault}; {promoted}")
 
-    def _judge_replicas(self, period: PrimaryPeriod, why: str) -> Verdict:
+    def _judge_replicas(self, tenure: Tenure, why: str) -> Verdict:
         """Return the cause of a loss in a justified failover, by the replicas with the write."""
         holders = [
             name
-            for name, peer in period.start.peers.items()
+            for name, peer in tenure.start.peers.items()
             if peer.is_promotable and self._write.is_in(peer.held)
         ]
         if holders:
             return Verdict(Cause.PASSED_OVER, f"{why}, although {' and '.join(holders)} had them")
         return Verdict(Cause.NOT_REPLICATED, f"{why}; no eligible replica had them")
 
-    def _judge_choice(self, period: PrimaryPeriod, passed_over: list[str]) -> Verdict:
+    def _judge_choice(self, tenure: Tenure, passed_over: list[str]) -> Verdict:
         """Judge a failover that has passed over candidates with the write."""
-        election = period.start.election
+        election = tenure.start.election
         assert election is not None
         objection = f"although {' and '.join(passed_over)} had them"
         if election.is_named:
             return Verdict(Cause.ORDERED, f"{election.request}, {objection}")
-        why = f"{_describe_promotion(period)}, {objection} and could be promoted"
-        was_replica = period.start.was_synced and period.parent is self._holder_replaced_by(period)
+        why = f"{_describe_promotion(tenure)}, {objection} and could be promoted"
+        was_replica = tenure.start.was_synced and tenure.parent is self._holder_replaced_by(tenure)
         if election.outranked.issuperset(passed_over) and (was_replica or election.ignores_data):
             return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
-        is_incomplete = all(period.start.peers[name].is_incomplete for name in passed_over)
+        is_incomplete = all(tenure.start.peers[name].is_incomplete for name in passed_over)
         if is_incomplete and not self._model.moves_keys:
             return Verdict(Cause.PASSED_OVER, f"{why}, but lacked other writes")
         return Verdict.violation(why)
 
-    def _holder_replaced_by(self, period: PrimaryPeriod) -> PrimaryPeriod:
-        """Return the nearest ancestor with the write, or else the last earlier period with it."""
-        for ancestor in period.lineage():
+    def _holder_replaced_by(self, tenure: Tenure) -> Tenure:
+        """Return the nearest ancestor with the write, or else the last earlier tenure with it."""
+        for ancestor in tenure.lineage():
             if self._was_held_by(ancestor):
                 return ancestor
         holder = self._owners[-1]
         while True:
             heirs = [
-                each for each in self._heirs(holder) if each.start.time_us < period.start.time_us
+                each for each in self._heirs(holder) if each.start.time_us < tenure.start.time_us
             ]
             if not heirs:
                 return holder
             holder = heirs[-1]
 
-    def _heirs(self, holder: PrimaryPeriod) -> list[PrimaryPeriod]:
-        """Return the children of a period that had the write, too."""
+    def _heirs(self, holder: Tenure) -> list[Tenure]:
+        """Return the children of a tenure that had the write, too."""
         return [child for child in holder.children if self._was_held_by(child)]
 
     # The write was never in the lineage of the primary
 
-    def _judge_overwrite(self, lacking: list[PrimaryPeriod]) -> Verdict | None:
+    def _judge_overwrite(self, lacking: list[Tenure]) -> Verdict | None:
         """Return why primaries that never had the write replaced one that had it, or None."""
         owner = self._owners[-1]
         source = next((each for each in lacking if self._write in each.writes.overwrites), None)
@@ -304,8 +302,8 @@ class LossAnalysis:
             return Verdict(Cause.TWO_PRIMARIES, f"{owner.node} was a second primary; {why}")
         return Verdict.violation(f"{why}, which no failover had chosen")
 
-    def _first_failover_from_holder(self, lacking: list[PrimaryPeriod]) -> PrimaryPeriod | None:
-        """Return the first of these periods whose failover replaced a primary with the write."""
+    def _first_failover_from_holder(self, lacking: list[Tenure]) -> Tenure | None:
+        """Return the first of these tenures whose failover replaced a primary with the write."""
         holders = set()
         pending = list(self._owners)
         while pending:
@@ -313,27 +311,25 @@ class LossAnalysis:
             holders.add(holder.node)
             pending += self._heirs(holder)
 
-        for period in lacking:
-            start = period.start
+        for tenure in lacking:
+            start = tenure.start
             if start.is_failover and start.time_us > self._owners[-1].start.time_us:
                 assert start.election is not None
                 if not start.election.replaced or start.election.replaced in holders:
-                    return period
+                    return tenure
         return None
 
     def _is_kept_by_its_primary(self) -> bool:
         """Return whether the last primary with the write still has it, and was not replaced."""
         fate = self._final_fate()
-        copy = self._copies.of[fate.period.node]
+        copy = self._copies.of[fate.tenure.node]
         return (
             fate.verdict is None
-            and copy.period is fate.period
+            and copy.tenure is fate.tenure
             and self._write.is_in(copy.possibly_stored())
         )
 
-    def _was_second_primary(
-        self, owner: PrimaryPeriod, source: PrimaryPeriod, lacking: list[PrimaryPeriod]
-    ) -> bool:
+    def _was_second_primary(self, owner: Tenure, source: Tenure, lacking: list[Tenure]) -> bool:
         """Return whether the write's owner ran concurrently with ``source`` or its predecessor."""
         chosen = source.before_restarts().start
         if any(each.node == source.node for each in owner.lineage()):
@@ -347,7 +343,7 @@ class LossAnalysis:
         if any(it.is_failover and first.start.time_us < it.time_us < written_us for it in rivals):
             return True  # A predecessor of the source had replaced it before the write.
         # The source's predecessor may have replaced the owner while it was still a primary itself.
-        # No period has begun then.
+        # No tenure has begun then.
         replaced = "" if chosen.election is None else chosen.election.replaced
         if replaced != owner.node and self._model.was_selected(
             replaced, first.start.time_us, chosen.time_us
@@ -371,7 +367,7 @@ class LossAnalysis:
             for each in lacking
         )
         was_followed = any(
-            peer.period is not None and origin in peer.period.lineage()
+            peer.tenure is not None and origin in peer.tenure.lineage()
             for peer in owner.start.peers.values()
         )
         return was_deposed or not was_followed
@@ -383,7 +379,7 @@ class LossAnalysis:
         fate = self._final_fate()
         if fate.verdict is not None:
             return fate.verdict
-        holder = fate.period
+        holder = fate.tenure
         followed = holder.demotion.followed
         if followed is not None and followed.shard != holder.shard:
             verdict = holder.demotion.migration_verdicts.get(self._client.name)
@@ -392,7 +388,7 @@ class LossAnalysis:
                 f"{holder.node} discarded them to follow {followed.node} of another shard"
             )
         copy = self._copies.of[holder.node]
-        if copy.period is not holder:
+        if copy.tenure is not holder:
             return Verdict(Cause.TWO_PRIMARIES, f"{holder.node} was a second primary")
         if not copy.is_primary:
             return None  # It is a replica now, and still has the write.
@@ -414,7 +410,7 @@ class LossAnalysis:
         fates = [self._fate(owner) for owner in reversed(self._owners)]
         return max(fates, key=lambda fate: fate.lost_us)
 
-    def _fate(self, owner: PrimaryPeriod) -> _Fate:
+    def _fate(self, owner: Tenure) -> _Fate:
         holder = owner
         successor = _successor(holder)
         while successor is not None and self._was_held_by(successor):
@@ -431,13 +427,13 @@ class LossAnalysis:
         return _Fate(holder)
 
 
-def _successor(period: PrimaryPeriod) -> PrimaryPeriod | None:
-    """Return the child that took a period's place: the last failover, or else the last restart."""
-    children = [each for each in period.children if each.start.kind is not StartKind.BOOT]
+def _successor(tenure: Tenure) -> Tenure | None:
+    """Return the child that took a tenure's place: the last failover, or else the last restart."""
+    children = [each for each in tenure.children if each.start.kind is not StartKind.BOOT]
     return max(
         children, key=lambda each: (each.start.is_failover, each.start.time_us), default=None
     )
 
 
-def _describe_promotion(period: PrimaryPeriod) -> str:
-    return f"{period.node} was promoted at {seconds(period.start.time_us)}"
+def _describe_promotion(tenure: Tenure) -> str:
+    return f"{tenure.node} was promoted at {seconds(tenure.start.time_us)}"

@@ -8,27 +8,27 @@ such facts as they happen, and ``causes.py`` draws the conclusions when a write 
 Write n of a client sets bit n of the client's ledger, an ordinary key. So the ledgers tell which
 writes a server has, however they got there. After each batch of a server, ``Copies.observe``
 compares its ledgers and its role with what it saw last (``data_copy.py``). Each difference goes
-into the record of a *period*, the time for which one process is a primary (``periods.py``):
+into the record of a *tenure*, the time for which one process is a primary (``tenures.py``):
 
-    a server becomes a primary    A period begins, with a snapshot of the others (``peers.py``).
-    a primary gains a write       Its period becomes an *owner* of the write.
+    a server becomes a primary    A tenure begins, with a snapshot of the others (``peers.py``).
+    a primary gains a write       Its tenure becomes an *owner* of the write.
     a primary drops a write       A ``Deletion``, with the command or migration that justifies it.
-    a replica has a new replid    Its data now come from the period with that replication ID.
+    a replica has a new replid    Its data now come from the tenure with that replication ID.
     a replica drops a write       In a full sync: an ``Overwrite``, unless the sync brings the write
                                   back. Otherwise a violation, unless the primary dropped it, too.
 
 **Example.** The primary a has the replicas b and c, and one client writes.
 
     event                               a      b      c      record
-    a starts                            -      -      -      period A
+    a starts                            -      -      -      tenure A
     write 0 is replicated               0      0      0      A owns write 0
     write 1 reaches only c              0 1    0      0 1    A owns write 1
     write 2 reaches no replica          0 1 2  0      0 1    A owns write 2
-    a is killed, Sentinel promotes b    down   0      0 1    period B, a child of A; a has a fault,
+    a is killed, Sentinel promotes b    down   0      0 1    tenure B, a child of A; a has a fault,
                                                              and c was a candidate with 0 and 1
     c gets a full sync from b           down   0      0      B has overwritten write 1 on c
 
-Now b lacks the writes 1 and 2. For each, ``causes.py`` goes up from B to A, the last period that
+Now b lacks the writes 1 and 2. For each, ``causes.py`` goes up from B to A, the last tenure that
 held it, and so examines the start of B. Write 2 has the cause ``not-replicated``: a had failed, and
 no candidate had the write. The loss of write 1 is a violation, because c should have been promoted.
 """
@@ -40,13 +40,13 @@ from pyredis.lab.checks import guarded, peers
 from pyredis.lab.checks.data_copy import Change, DataCopy, ReplicationStatus
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
 from pyredis.lab.checks.losses import Cause, Verdict
-from pyredis.lab.checks.periods import (
+from pyredis.lab.checks.tenures import (
     Deletion,
     Overwrite,
-    PeriodWrites,
-    PrimaryPeriod,
     Start,
     StartKind,
+    Tenure,
+    TenureWrites,
 )
 from pyredis.lab.checks.write_sets import WriteId, add, from_numbers, numbers
 
@@ -68,8 +68,8 @@ class Copies:
         """Start tracking. ``on_write`` is called when a primary has executed a client's write."""
         run = model.run
         self.of = {name: DataCopy(node) for name, node in run.nodes.items()}
-        self.owners: dict[WriteId, list[PrimaryPeriod]] = {}
-        """For each write, the period that executed it, and then those to which its key moved."""
+        self.owners: dict[WriteId, list[Tenure]] = {}
+        """For each write, the tenure that executed it, and then those to which its key moved."""
         self.takeovers = 0
         """The number of promotions with a choice of replicas, or with a handover."""
         self._model = model
@@ -78,7 +78,7 @@ class Copies:
         self._on_write = on_write
         self._on_violation = on_violation
         self._overruled: dict[WriteId, str] = {}  # the target, by write whose import was undone
-        self._periods_by_replid: dict[str, PrimaryPeriod] = {}
+        self._tenures_by_replid: dict[str, Tenure] = {}
         self._batch_commands: dict[str, list[OperatorCommand]] = {name: [] for name in run.nodes}
 
     def ever_on(self, client: str, number: int) -> list[str]:
@@ -102,11 +102,11 @@ class Copies:
         """Record that a server has loaded its files. ``previous_exit`` says how it went down."""
         copy = self.of[node.name]
         was_primary = copy.is_primary
-        previous = copy.period
+        previous = copy.tenure
         copy.on_ready(self._clients.values())
         if copy.is_primary:
             kind = StartKind.RESTART if was_primary else StartKind.BOOT
-            self._begin_period(copy, kind, previous_exit=previous_exit)
+            self._begin_tenure(copy, kind, previous_exit=previous_exit)
             if previous is not None:
                 self._model.on_new_primary(node, self.of[previous.node].node)
         self.observe(node)
@@ -124,7 +124,7 @@ class Copies:
         copy = self.of[node.name]
         if not copy.is_ready_primary or node.engine.role != "master":
             return
-        writes = copy.own_period.writes
+        writes = copy.own_tenure.writes
         for client in self._clients.values():
             change = copy.memory.read(client)
             add(writes.ever_held, client.name, change.gained)
@@ -193,8 +193,8 @@ class Copies:
                 record.was_synced = True
             self._record_source(copy, status.replid)
         elif copy.is_primary:
-            # A primary can take a new replication ID without beginning a new period.
-            self._periods_by_replid[status.replid] = copy.own_period
+            # A primary can take a new replication ID without beginning a new tenure.
+            self._tenures_by_replid[status.replid] = copy.own_tenure
 
     def _record_link(self, copy: DataCopy, status: ReplicationStatus) -> None:
         """Record with which process a replica is in sync, if it is."""
@@ -205,26 +205,26 @@ class Copies:
 
     def _record_demotion(self, copy: DataCopy) -> None:
         copy.on_demotion()
-        demotion = copy.own_period.demotion
+        demotion = copy.own_tenure.demotion
         for name, client in self._clients.items():
             demotion.migration_verdicts[name] = self._model.migration_verdict(client)
             held = [WriteId(name, number) for number in numbers(copy.memory.held[name])]
             demotion.handoff_verdicts |= self._handoff_verdicts(copy, client, held)
 
     def _record_source(self, replica: DataCopy, replid: str) -> None:
-        """Record from which period a replica's data come, if its replication ID tells."""
-        previous = replica.period
-        replica.period = self._periods_by_replid.get(replid, previous)
-        if previous is None or previous is replica.period:
+        """Record from which tenure a replica's data come, if its replication ID tells."""
+        previous = replica.tenure
+        replica.tenure = self._tenures_by_replid.get(replid, previous)
+        if previous is None or previous is replica.tenure:
             return
         if previous.node == replica.node.name and previous.demotion.followed is None:
-            previous.demotion.followed = replica.period
+            previous.demotion.followed = replica.tenure
 
     def _record_promotion(self, copy: DataCopy) -> None:
-        old_primary = None if copy.period is None else self.of[copy.period.node].node
+        old_primary = None if copy.tenure is None else self.of[copy.tenure.node].node
         election = self._model.election(copy.node, old_primary, copy.role_since_us)
         copy.on_promotion()
-        self._begin_period(copy, StartKind.PROMOTION, election)
+        self._begin_tenure(copy, StartKind.PROMOTION, election)
         self._model.on_new_primary(copy.node, old_primary)
 
         # A write without an owner has waited for the promotion, and was executed in the same batch.
@@ -233,7 +233,7 @@ class Copies:
             executed = from_numbers(each for each in held if WriteId(name, each) not in self.owners)
             self._record_primary_change(copy, client, Change(gained=executed, dropped=0))
 
-    def _begin_period(
+    def _begin_tenure(
         self,
         copy: DataCopy,
         kind: StartKind,
@@ -242,11 +242,11 @@ class Copies:
         previous_exit: str = "",
         just_synced: DataCopy | None = None,
     ) -> None:
-        """Give a new primary its period, as a child of the one that its data came from.
+        """Give a new primary its tenure, as a child of the one that its data came from.
 
         ``just_synced`` is a replica that is recorded as the election saw it, before its full sync.
         """
-        parent = copy.period
+        parent = copy.tenure
         shard = self._model.shard(copy.node)
         if election is not None:
             if election.candidates or election.is_handover:
@@ -272,12 +272,12 @@ class Copies:
             was_synced=copy.replication.was_synced,
             previous_exit=previous_exit,
         )
-        inherited = PeriodWrites(ever_held=dict(copy.memory.held))
-        period = PrimaryPeriod(copy.node.name, start, parent, inherited, shard)
+        inherited = TenureWrites(ever_held=dict(copy.memory.held))
+        tenure = Tenure(copy.node.name, start, parent, inherited, shard)
         if parent is not None:
-            parent.children.append(period)
-        copy.period = period
-        self._periods_by_replid[copy.node.parts.replication.history.replid] = period
+            parent.children.append(tenure)
+        copy.tenure = tenure
+        self._tenures_by_replid[copy.node.parts.replication.history.replid] = tenure
 
     # Changes of the data
 
@@ -295,48 +295,48 @@ class Copies:
                 self._check_replica_deletion(copy, client, change.dropped)
 
     def _record_primary_change(self, copy: DataCopy, client: SimClient, change: Change) -> None:
-        period = copy.own_period
+        tenure = copy.own_tenure
         if change.dropped:
             self._record_deletion(copy, client, change.dropped)
-        period.shard = self._model.shard(copy.node)  # A new node joins its shard after its start.
-        add(period.writes.ever_held, client.name, change.gained)
+        tenure.shard = self._model.shard(copy.node)  # A new node joins its shard after its start.
+        add(tenure.writes.ever_held, client.name, change.gained)
 
         gained = [WriteId(client.name, number) for number in numbers(change.gained)]
-        add(period.writes.imported, client.name, change.revealed)
+        add(tenure.writes.imported, client.name, change.revealed)
         has_executed = any(write not in self.owners for write in gained)
         for write in gained:
-            self.owners.setdefault(write, []).append(period)
-            period.writes.deletions.pop(write, None)
+            self.owners.setdefault(write, []).append(tenure)
+            tenure.writes.deletions.pop(write, None)
         if has_executed:
             self._on_write(copy, client)
 
     def _record_deletion(self, primary: DataCopy, client: SimClient, dropped: int) -> None:
-        period = primary.own_period
+        tenure = primary.own_tenure
         writes = [WriteId(client.name, number) for number in numbers(dropped)]
         command = self._deleting_command(primary, client)
         if command is None:
-            is_sent = all(self._has_owner_outside(period.shard, write) for write in writes)
+            is_sent = all(self._has_owner_outside(tenure.shard, write) for write in writes)
             justification = self._model.removal_verdict(client, primary.node, is_sent=is_sent)
         else:
             justification = Verdict(Cause.ORDERED, str(command))
-        add(period.writes.ever_deleted, client.name, dropped)
+        add(tenure.writes.ever_deleted, client.name, dropped)
         by_handoff = {} if justification else self._handoff_verdicts(primary, client, writes)
         for write in writes:
             verdict = justification or by_handoff.get(write) or self._judge_return(write, client)
-            period.writes.deletions[write] = Deletion(self._world.now_us, verdict)
+            tenure.writes.deletions[write] = Deletion(self._world.now_us, verdict)
 
     def _handoff_verdicts(
         self, primary: DataCopy, client: SimClient, writes: list[WriteId]
     ) -> dict[WriteId, Verdict]:
         """Return those of the writes that the handoff of an atomic move lets a primary discard."""
-        loss = self._model.handoff_loss(client, primary.node, primary.own_period.shard)
+        loss = self._model.handoff_loss(client, primary.node, primary.own_tenure.shard)
         if loss is None:
             return {}
         arrived_us = primary.memory.arrived_us[client.name]
         verdicts = {}
         for write in writes:
             owners = self.owners[write]
-            is_imported = len(owners) > 1 and owners[-1].shard == primary.own_period.shard
+            is_imported = len(owners) > 1 and owners[-1].shard == primary.own_tenure.shard
             if loss.verdict.cause is Cause.OVERRULED_CLAIM and is_imported:
                 self._undo_import(write, loss.verdict)
             elif arrived_us[write.number] >= loss.since_us:
@@ -378,15 +378,15 @@ class Copies:
 
     def _check_replica_deletion(self, replica: DataCopy, client: SimClient, dropped: int) -> None:
         """Check that, outside a full sync, a replica drops only what its primary has deleted."""
-        if replica.period is None:
+        if replica.tenure is None:
             return
         unexplained = dropped
-        for period in replica.period.lineage():
-            unexplained &= ~period.writes.ever_deleted.get(client.name, 0)
+        for tenure in replica.tenure.lineage():
+            unexplained &= ~tenure.writes.ever_deleted.get(client.name, 0)
         if unexplained:
             self._on_violation(
                 f"{replica.node.name} deleted write {next(numbers(unexplained))} of {client.name}, "
-                f"but its primary {replica.period.node} did not"
+                f"but its primary {replica.tenure.node} did not"
             )
 
     def _record_full_sync(self, replica: DataCopy) -> None:
@@ -397,32 +397,32 @@ class Copies:
             for client, writes in record.flushed.items()
             for number in numbers(writes & ~replica.memory.held[client])
         ]
-        if gone and replica.period is not None:
-            replica.period = self._renew_if_reelected(replica.period, replica)
+        if gone and replica.tenure is not None:
+            replica.tenure = self._renew_if_reelected(replica.tenure, replica)
             overwrite = Overwrite(
                 replica.node.name, self._world.now_us, record.replicaof, record.is_configured
             )
             for write in gone:
-                replica.period.writes.overwrites.setdefault(write, overwrite)
-            primary = self.of[replica.period.node]
-            unmoved = [each for each in gone if not self._has_left(replica.period.shard, each)]
+                replica.tenure.writes.overwrites.setdefault(write, overwrite)
+            primary = self.of[replica.tenure.node]
+            unmoved = [each for each in gone if not self._has_left(replica.tenure.shard, each)]
             if failure := guarded.wrong_erasure(self._model, primary, replica, unmoved):
                 self._on_violation(failure)
         record.flushed = {}
 
-    def _renew_if_reelected(self, period: PrimaryPeriod, replica: DataCopy) -> PrimaryPeriod:
-        """Return ``period``, or a new one if a failover has chosen its primary again.
+    def _renew_if_reelected(self, tenure: Tenure, replica: DataCopy) -> Tenure:
+        """Return ``tenure``, or a new one if a failover has chosen its primary again.
 
         Such a failover does not change the role of its winner, so it shows only when ``replica``
         has received a full sync from it.
         """
-        source = self.of[period.node]
-        if source.period is not period or not source.is_primary:
-            return period
-        election = self._model.reelection(source.node, period.start.time_us)
+        source = self.of[tenure.node]
+        if source.tenure is not tenure or not source.is_primary:
+            return tenure
+        election = self._model.reelection(source.node, tenure.start.time_us)
         if election is not None:
-            self._begin_period(source, StartKind.REELECTION, election, just_synced=replica)
-        return source.own_period
+            self._begin_tenure(source, StartKind.REELECTION, election, just_synced=replica)
+        return source.own_tenure
 
     # The commands of the current batch
 

@@ -13,7 +13,7 @@ from pyredis.lab.nodes.server import load_files
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import OperatorCommand
-    from pyredis.lab.checks.periods import PrimaryPeriod
+    from pyredis.lab.checks.tenures import Tenure
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.world.storage import NodeDisk
@@ -159,7 +159,7 @@ class DataCopy:
         self.memory = WritesInMemory(node)
         self.files = WritesInFiles(node)
         self.replication = ReplicationRecord()
-        self.period: PrimaryPeriod | None = None  # a primary's own, or the source of a replica's
+        self.tenure: Tenure | None = None  # a primary's own, or the source of a replica's
         self.ready_us: int | None = None  # when it had loaded its files; None if down or loading
         self.is_primary = False  # its last role, also while it is down
         self.role_since_us = 0
@@ -175,10 +175,10 @@ class DataCopy:
         return self.is_ready and self.is_primary
 
     @property
-    def own_period(self) -> PrimaryPeriod:
-        """The period of a primary. Unlike a replica, it always has one."""
-        assert self.period is not None
-        return self.period
+    def own_tenure(self) -> Tenure:
+        """The tenure of a primary. Unlike a replica, it always has one."""
+        assert self.tenure is not None
+        return self.tenure
 
     def on_ready(self, clients: Iterable[SimClient]) -> None:
         """Read the role and the writes of a new process that has loaded its files."""
@@ -190,7 +190,7 @@ class DataCopy:
             self.memory.read(client)
         is_restarted_primary = was_primary and self.is_primary
         if not is_restarted_primary and not any(self.memory.held.values()):
-            self.period = None  # An empty server has inherited nothing.
+            self.tenure = None  # An empty server has inherited nothing.
 
     def on_exit(self) -> None:
         """Record that the process is ending."""
@@ -207,7 +207,7 @@ class DataCopy:
         """Record that the primary has become a replica."""
         self.is_primary = False
         self.role_since_us = self.node.world.now_us
-        self.replication.was_synced = True  # Its data are still those of its own period.
+        self.replication.was_synced = True  # Its data are still those of its own tenure.
 
     def on_flush(self, client: str, dropped: int) -> None:
         """Record that the replica has discarded writes of a client for a full sync."""

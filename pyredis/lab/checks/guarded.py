@@ -8,7 +8,7 @@ write that it has accepted since. A primary whose disk was erased is a new serve
 from typing import TYPE_CHECKING, Final
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.checks.periods import Deletion, StartKind
+from pyredis.lab.checks.tenures import Deletion, StartKind
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -23,23 +23,23 @@ def wrong_erasure(
     model: FailoverModel, primary: DataCopy, replica: DataCopy, gone: list[WriteId]
 ) -> str:
     """Describe how the guard has failed, if a full sync should not have erased these writes."""
-    period = replica.period
-    if period is None or period is not primary.period or period.start.kind is not StartKind.RESTART:
+    tenure = replica.tenure
+    if tenure is None or tenure is not primary.tenure or tenure.start.kind is not StartKind.RESTART:
         return ""
     config = primary.node.engine.config
     if not (config.startup_guard and replica.node.engine.config.startup_guard):
         return ""
     if primary.node.erased_after == primary.node.incarnation - 1:
         return ""
-    start, before = period.start, period.parent
+    start, before = tenure.start, tenure.parent
     peer = start.peers.get(replica.node.name)
-    if before is None or peer is None or peer.period is not before:
+    if before is None or peer is None or peer.tenure is not before:
         return ""
     if not _could_be_heard(model, primary, replica, start.time_us):
         return ""
     for write in gone:
         was_deleted = write in before.writes.deletions
-        if write.is_in(peer.held) and not write.is_in(period.writes.ever_held) and not was_deleted:
+        if write.is_in(peer.held) and not write.is_in(tenure.writes.ever_held) and not was_deleted:
             return (
                 f"{primary.node.name} lost write {write.number} of {write.client} in its restart "
                 f"at {seconds(start.time_us)}, and erased it on {replica.node.name} in spite of "
@@ -62,7 +62,7 @@ def _could_be_heard(
 
 def discarded(primary: DataCopy, write: WriteId, now_us: int) -> Deletion:
     """Return why a primary lacks a write after it has taken its data back from a replica."""
-    for earlier in primary.own_period.lineage():
+    for earlier in primary.own_tenure.lineage():
         if write in earlier.writes.deletions:  # Its old snapshot had revived the write.
             return Deletion(now_us, earlier.writes.deletions[write].justification)
     return Deletion(now_us, None)

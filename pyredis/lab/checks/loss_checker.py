@@ -31,7 +31,7 @@ from pyredis.lab.checks.causes import LossAnalysis
 from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.data_copy import DataCopy
 from pyredis.lab.checks.losses import LostWrites, Verdict
-from pyredis.lab.checks.periods import PrimaryPeriod
+from pyredis.lab.checks.tenures import Tenure
 from pyredis.lab.checks.write_checks import PermanentKeysCheck, ReplicaLagCheck
 from pyredis.lab.checks.write_sets import WriteId, numbers
 
@@ -59,7 +59,7 @@ class LossChecker:
         self._model = failover_model
         self._fail = fail
         # By primary and client: the set of missing writes that have been judged already.
-        self._judged: dict[tuple[PrimaryPeriod, str], int] = {}
+        self._judged: dict[tuple[Tenure, str], int] = {}
         self._first_causes: dict[WriteId, Verdict] = {}
         self._replica_lag = ReplicaLagCheck(failover_model, fail)
         self._permanent_keys = PermanentKeysCheck(failover_model, fail)
@@ -73,19 +73,19 @@ class LossChecker:
 
     def _check_value(self, primary: DataCopy, client: SimClient) -> None:
         """Judge the client's earlier acknowledged writes that are missing from this primary."""
-        period = primary.own_period
-        judged = self._judged.get((period, client.name), 0)
+        tenure = primary.own_tenure
+        judged = self._judged.get((tenure, client.name), 0)
         missing = client.ledger.acknowledged_set & ~primary.memory.held[client.name] & ~judged
         if not missing:
             return
-        self._judged[period, client.name] = judged | missing
-        verdicts = {number: self._verdict(period, client, number) for number in numbers(missing)}
+        self._judged[tenure, client.name] = judged | missing
+        verdicts = {number: self._verdict(tenure, client, number) for number in numbers(missing)}
         for lost in grouped(client, verdicts):
             if lost.cause == VIOLATION:
-                self._fail(f"{client.name} would read an older ledger on {period.node}: {lost}")
+                self._fail(f"{client.name} would read an older ledger on {tenure.node}: {lost}")
                 return
 
-    def _verdict(self, primary: PrimaryPeriod, client: SimClient, number: int) -> Verdict | None:
+    def _verdict(self, primary: Tenure, client: SimClient, number: int) -> Verdict | None:
         verdict = LossAnalysis(self.copies, self._model, client, number).missing_on(primary)
         if verdict is None or not self._model.moves_keys:
             return verdict
@@ -151,7 +151,7 @@ class LossChecker:
         used_last = next(reversed(client.ledger.acknowledged.values())).node
         found = None
         for copy in lacking:
-            verdict = self._verdict(copy.own_period, client, number)
+            verdict = self._verdict(copy.own_tenure, client, number)
             if verdict is None:
                 continue
             if verdict.is_violation:
@@ -171,8 +171,8 @@ def grouped(client: SimClient, verdicts: Mapping[int, Verdict | None]) -> Iterat
         yield LostWrites.of(client, found, VIOLATION if cause is None else cause, why)
 
 
-def _root(copy: DataCopy) -> PrimaryPeriod:
-    return list(copy.own_period.lineage())[-1]
+def _root(copy: DataCopy) -> Tenure:
+    return list(copy.own_tenure.lineage())[-1]
 
 
 def _describe(copy: DataCopy) -> str:

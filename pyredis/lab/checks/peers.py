@@ -7,7 +7,7 @@ Neither can be established afterwards, so both facts are recorded at once.
 from typing import TYPE_CHECKING
 
 from pyredis.lab.checks.losses import seconds
-from pyredis.lab.checks.periods import PeerSnapshot
+from pyredis.lab.checks.tenures import PeerSnapshot
 from pyredis.lab.checks.write_sets import Writes, from_numbers, numbers
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.scenario.actions.host import NewAddress
@@ -39,7 +39,7 @@ def snapshot(
         held=dict(held),
         electable=electable,
         is_incomplete=any(writes & ~held.get(client, 0) for client, writes in rivaling.items()),
-        period=peer.period,
+        tenure=peer.tenure,
         is_primary=peer.is_ready_primary,
         is_promotable=_is_promotable(model, peer),
         fault=fault,

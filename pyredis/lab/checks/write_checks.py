@@ -35,7 +35,7 @@ class ReplicaLagCheck:
         Otherwise the cause ``not-replicated`` would hide a primary that has stopped replicating.
         """
         for replica in servers:
-            if replica.is_primary or not replica.is_ready or replica.period is not primary.period:
+            if replica.is_primary or not replica.is_ready or replica.tenure is not primary.tenure:
                 continue
             received = replica.memory.held[client.name] | replica.memory.hidden[client.name]
             behind = primary.memory.held[client.name] & ~received

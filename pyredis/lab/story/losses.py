@@ -4,7 +4,7 @@ A write is *doomed* by the first event after which the data that prevails lacks 
 restart or a deletion. That can precede the write, if a replaced primary has acknowledged it. The
 write is *discarded* when the last server drops it, which is often much later.
 
-The loss checker has recorded which primary's data descends from which (``checks/periods.py``), and
+The loss checker has recorded which primary's data descends from which (``checks/tenures.py``), and
 ``fates.py`` which server has dropped which write. This module finds the events for these records.
 """
 
@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple, cast
 
 from pyredis.lab.checks.losses import ranges
-from pyredis.lab.checks.periods import PrimaryPeriod, StartKind
+from pyredis.lab.checks.tenures import StartKind, Tenure
 from pyredis.lab.checks.write_sets import WriteId
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.story.queries import last_order
@@ -101,20 +101,18 @@ class LossTracer:
         """Return where the write dropped out of the history of a primary that lacks it."""
         copies = self._checker.copies.of.values()
         for copy in [*self._checker.serving(client), *copies]:
-            if copy.period is None or write.is_in(copy.memory.held):
+            if copy.tenure is None or write.is_in(copy.memory.held):
                 continue
-            heir = None  # the period after the last one that had the write
-            for period in copy.period.lineage():
-                if write.is_in(period.writes.ever_held):
-                    if turn := self._break_after(period, heir, write):
+            heir = None  # the tenure after the last one that had the write
+            for tenure in copy.tenure.lineage():
+                if write.is_in(tenure.writes.ever_held):
+                    if turn := self._break_after(tenure, heir, write):
                         return turn
                     break
-                heir = period
+                heir = tenure
         return None
 
-    def _break_after(
-        self, holder: PrimaryPeriod, heir: PrimaryPeriod | None, write: WriteId
-    ) -> Turn | None:
+    def _break_after(self, holder: Tenure, heir: Tenure | None, write: WriteId) -> Turn | None:
         """Return why a primary that had a write has not passed it on, or None if it still can."""
         deletion = holder.writes.deletions.get(write)
         if deletion is not None and (heir is None or deletion.time_us <= heir.start.time_us):

@@ -1,4 +1,4 @@
-"""What ``Copies`` records about periods, deletions and full syncs, for the rules of the causes."""
+"""What ``Copies`` records about tenures, deletions and full syncs, for the rules of the causes."""
 
 from collections.abc import Sequence
 
@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.losses import Cause, Verdict
-from pyredis.lab.checks.periods import Deletion, Overwrite, PrimaryPeriod, StartKind
+from pyredis.lab.checks.tenures import Deletion, Overwrite, StartKind, Tenure
 from pyredis.lab.checks.write_sets import numbers
 from tests.lab.checks.stubs import NOW, S, StubDataNode, command
 from tests.lab.checks.tracked_group import TrackedGroup, full_sync
@@ -102,7 +102,7 @@ def test_a_ledger_that_changes_in_place_is_read_again(run: TrackedGroup) -> None
 def test_a_write_that_moves_gets_a_second_owner(run: TrackedGroup) -> None:
     run.model.shards["d"] = "other"
     run.hold(run.d, 0)
-    target = run.of["d"].period
+    target = run.of["d"].tenure
     assert run.copies.owners["w", 0] == [run.first, target]
     assert target.shard == "other"
     assert target.writes.ever_held == {"w": 0b1}
@@ -312,7 +312,7 @@ def test_a_replica_of_no_known_primary_is_not_judged(run: TrackedGroup) -> None:
     run.hold(run.b, 0)
     run.b.replication.history.replid = "a third"
     run.hold(run.b)
-    assert run.of["b"].period is None
+    assert run.of["b"].tenure is None
     assert run.violations == []
     assert run.promote(run.b).parent is None
 
@@ -324,7 +324,7 @@ def test_the_writes_of_one_client_are_enough_to_count_as_data() -> None:
     run.hold(run.b, 1)
     assert run.of["b"].replication.was_synced
     run.copies.on_ready(run.b, "")
-    assert run.of["b"].period is run.first
+    assert run.of["b"].tenure is run.first
     run.c.hold(0, client="idle")
     run.copies.observe(run.c)
     run.c.follow(run.d, is_synced=False)
@@ -333,7 +333,7 @@ def test_the_writes_of_one_client_are_enough_to_count_as_data() -> None:
     run.c.hold(0, 1)
     run.c.follow(run.d)
     run.copies.observe(run.c)
-    assert list(run.of["d"].period.writes.overwrites) == [("idle", 0)]
+    assert list(run.of["d"].tenure.writes.overwrites) == [("idle", 0)]
 
 
 # Starts and ends
@@ -373,49 +373,47 @@ class TestFilesOfAServerThatIsDown:
         assert run.model.calls.count(("end", run.a)) == 1
 
 
-def restart_as_primary(
-    run: TrackedGroup, node: StubDataNode, keeps: Sequence[int]
-) -> PrimaryPeriod:
-    """Restart a server with a new shard ID. Check what all such periods have in common."""
+def restart_as_primary(run: TrackedGroup, node: StubDataNode, keeps: Sequence[int]) -> Tenure:
+    """Restart a server with a new shard ID. Check what all such tenures have in common."""
     run.first.shard = "old"
     run.model.shards[node.name] = "new"
     node.promote()
     node.hold(*keeps)
     run.copies.on_ready(node, "how it ended")
-    period = run.of[node.name].period
-    assert period.start.previous_exit == "how it ended"
-    assert period.start.time_us == NOW
-    assert not period.start.was_synced
-    assert run.first.children == ([period] if period.parent else [])
+    tenure = run.of[node.name].tenure
+    assert tenure.start.previous_exit == "how it ended"
+    assert tenure.start.time_us == NOW
+    assert not tenure.start.was_synced
+    assert run.first.children == ([tenure] if tenure.parent else [])
     assert run.model.calls == [("new primary", node, run.a)]
     assert run.copies.takeovers == 0
-    return period
+    return tenure
 
 
 class TestRestartAsPrimary:
     def test_a_primary_with_data(self, run: TrackedGroup) -> None:
-        period = restart_as_primary(run, run.a, keeps=[0])
-        assert period.start.kind is RESTART
-        assert period.parent is run.first
-        assert period.shard == "old"
+        tenure = restart_as_primary(run, run.a, keeps=[0])
+        assert tenure.start.kind is RESTART
+        assert tenure.parent is run.first
+        assert tenure.shard == "old"
 
     def test_an_empty_primary(self, run: TrackedGroup) -> None:
-        period = restart_as_primary(run, run.a, keeps=[])
-        assert period.start.kind is RESTART
-        assert period.parent is run.first
-        assert period.shard == "old"
+        tenure = restart_as_primary(run, run.a, keeps=[])
+        assert tenure.start.kind is RESTART
+        assert tenure.parent is run.first
+        assert tenure.shard == "old"
 
     def test_a_replica_with_data(self, run: TrackedGroup) -> None:
-        period = restart_as_primary(run, run.b, keeps=[0])
-        assert period.start.kind is BOOT
-        assert period.parent is run.first
-        assert period.shard == "new"
+        tenure = restart_as_primary(run, run.b, keeps=[0])
+        assert tenure.start.kind is BOOT
+        assert tenure.parent is run.first
+        assert tenure.shard == "new"
 
     def test_an_empty_replica(self, run: TrackedGroup) -> None:
-        period = restart_as_primary(run, run.b, keeps=[])
-        assert period.start.kind is BOOT
-        assert period.parent is None
-        assert period.shard == "new"
+        tenure = restart_as_primary(run, run.b, keeps=[])
+        assert tenure.start.kind is BOOT
+        assert tenure.parent is None
+        assert tenure.shard == "new"
 
 
 class TestRestartAsReplica:
@@ -424,21 +422,21 @@ class TestRestartAsReplica:
         run.a.follow(run.d, is_synced=False)
         run.a.replication.history.replid = "unknown"
 
-    def test_data_keep_their_period(self, run: TrackedGroup) -> None:
+    def test_data_keep_their_tenure(self, run: TrackedGroup) -> None:
         run.a.hold(0)
         run.copies.on_ready(run.a, "")
         copy = run.of["a"]
-        assert copy.period is run.first
+        assert copy.tenure is run.first
         assert copy.replication.is_configured
         assert not copy.replication.was_synced
         assert copy.replication.changed_us == NOW
         assert not run.model.calls
 
-    def test_an_empty_server_has_no_period(self, run: TrackedGroup) -> None:
+    def test_an_empty_server_has_no_tenure(self, run: TrackedGroup) -> None:
         run.a.hold()
         run.copies.on_ready(run.a, "")
         copy = run.of["a"]
-        assert copy.period is None
+        assert copy.tenure is None
         assert copy.replication.is_configured
         assert not copy.replication.was_synced
         assert copy.replication.changed_us == NOW
@@ -455,7 +453,7 @@ def demote_a(run: TrackedGroup) -> None:
     run.follow(run.a, run.d, is_synced=False)
     assert copy.is_primary is False
     assert copy.replication.was_synced is True
-    assert copy.period == run.first
+    assert copy.tenure == run.first
     assert run.first.demotion.migration_verdicts == {"w": SEPARATION}
     assert run.first.demotion.followed is None
 
@@ -466,7 +464,7 @@ def demote_a(run: TrackedGroup) -> None:
     assert copy.role_since_us == NOW
     assert copy.replication.changed_us == NOW + 1
     assert run.first.demotion.migration_verdicts == {"w": SEPARATION}
-    assert copy.period is run.first.demotion.followed is run.of["d"].period
+    assert copy.tenure is run.first.demotion.followed is run.of["d"].tenure
 
     run.world.now_us += 1
     run.copies.observe(run.a)
@@ -493,115 +491,115 @@ class TestDemotion:
         assert run.of["a"].replication.is_configured is True
 
 
-def test_only_its_own_server_makes_a_period_join_another(run: TrackedGroup) -> None:
+def test_only_its_own_server_makes_a_tenure_join_another(run: TrackedGroup) -> None:
     run.follow(run.b, run.d)
     assert run.first.demotion.followed is None
     run.follow(run.a, run.d)
     second = run.promote(run.c)
     run.follow(run.a, run.c)
-    assert run.first.demotion.followed is run.of["d"].period
+    assert run.first.demotion.followed is run.of["d"].tenure
     run.a.replication.history.replid = "a" * 40
     run.copies.observe(run.a)
     run.follow(run.a, run.c)
-    assert run.first.demotion.followed == run.of["d"].period
-    assert run.of["a"].period == second
+    assert run.first.demotion.followed == run.of["d"].tenure
+    assert run.of["a"].tenure == second
 
 
-def test_a_primary_that_takes_a_new_replication_id_keeps_its_period(run: TrackedGroup) -> None:
+def test_a_primary_that_takes_a_new_replication_id_keeps_its_tenure(run: TrackedGroup) -> None:
     run.d.replication.history.replid = "new"
     run.copies.observe(run.d)
     run.follow(run.b, run.d)
-    assert run.of["b"].period is run.of["d"].period
+    assert run.of["b"].tenure is run.of["d"].tenure
 
 
-def promote_b(run: TrackedGroup) -> PrimaryPeriod:
+def promote_b(run: TrackedGroup) -> Tenure:
     """Promote b while d has never run. Check what all promotions have in common."""
     run.d.incarnation = 0
-    period = run.promote(run.b)
-    assert period.writes.ever_held == {"w": 0b11}
-    assert period.start.was_synced is True
-    assert period.start.election == run.model.chosen
-    roles = {name: peer.is_primary for name, peer in period.start.peers.items()}
+    tenure = run.promote(run.b)
+    assert tenure.writes.ever_held == {"w": 0b11}
+    assert tenure.start.was_synced is True
+    assert tenure.start.election == run.model.chosen
+    roles = {name: peer.is_primary for name, peer in tenure.start.peers.items()}
     assert roles == {"a": True, "c": False}
     assert run.model.calls == [("election", run.b, run.a, S), ("new primary", run.b, run.a)]
     assert run.copies.owners["w", 0] == [run.first]
     assert run.written == []
-    assert period.shard == run.model.shard(run.b)
+    assert tenure.shard == run.model.shard(run.b)
     assert run.of["b"].role_since_us == NOW
-    return period
+    return tenure
 
 
 class TestPromotion:
     def test_without_a_choice(self, run: TrackedGroup) -> None:
-        period = promote_b(run)
-        assert period.start.kind is PROMOTION
-        assert period.parent is run.first
+        tenure = promote_b(run)
+        assert tenure.start.kind is PROMOTION
+        assert tenure.parent is run.first
         assert run.copies.takeovers == 0
 
     def test_with_another_candidate(self, run: TrackedGroup) -> None:
         run.model.chosen = ElectionRecord({"c": NOW})
-        period = promote_b(run)
-        assert period.start.kind is PROMOTION
-        assert period.parent is run.first
+        tenure = promote_b(run)
+        assert tenure.start.kind is PROMOTION
+        assert tenure.parent is run.first
         assert run.copies.takeovers == 1
 
     def test_by_a_handover(self, run: TrackedGroup) -> None:
         run.model.chosen = ElectionRecord({}, is_handover=True)
-        period = promote_b(run)
-        assert period.start.kind is PROMOTION
-        assert period.parent is run.first
+        tenure = promote_b(run)
+        assert tenure.start.kind is PROMOTION
+        assert tenure.parent is run.first
         assert run.copies.takeovers == 1
 
     def test_of_a_detached_server(self, run: TrackedGroup) -> None:
         run.model.chosen = ElectionRecord({}, is_detached=True)
-        period = promote_b(run)
-        assert period.start.kind is BOOT
-        assert period.parent is None
+        tenure = promote_b(run)
+        assert tenure.start.kind is BOOT
+        assert tenure.parent is None
         assert run.copies.takeovers == 0
 
     def test_in_another_shard(self, run: TrackedGroup) -> None:
         run.model.shards = {"b": "other"}
-        period = promote_b(run)
-        assert period.start.kind is PROMOTION
-        assert period.parent is None
+        tenure = promote_b(run)
+        assert tenure.start.kind is PROMOTION
+        assert tenure.parent is None
         assert run.copies.takeovers == 0
 
 
-def test_a_write_in_the_batch_of_a_promotion_belongs_to_the_new_period(run: TrackedGroup) -> None:
+def test_a_write_in_the_batch_of_a_promotion_belongs_to_the_new_tenure(run: TrackedGroup) -> None:
     run.b.hold(0, 1, 2)
-    period = run.promote(run.b)
-    assert run.copies.owners["w", 2] == [period]
+    tenure = run.promote(run.b)
+    assert run.copies.owners["w", 2] == [tenure]
     assert run.written == ["b"]
-    assert period.writes.ever_deleted == {}
+    assert tenure.writes.ever_deleted == {}
 
 
 class TestDeletionInTheBatchOfAPromotion:
     def test_is_that_of_a_replica(self, run: TrackedGroup) -> None:
         run.b.hold()
-        period = run.promote(run.b)
+        tenure = run.promote(run.b)
         assert run.violations == DROPPED
-        assert period.writes.ever_deleted == {}
+        assert tenure.writes.ever_deleted == {}
 
     def test_is_that_of_the_new_primary_if_keys_move(self, run: TrackedGroup) -> None:
         run.model.moves_keys = True
         run.b.hold()
-        period = run.promote(run.b)
+        tenure = run.promote(run.b)
         assert run.violations == []
-        assert period.writes.ever_deleted == {"w": 0b11}
+        assert tenure.writes.ever_deleted == {"w": 0b11}
 
     def test_is_that_of_a_replica_if_the_key_remains(self, run: TrackedGroup) -> None:
         run.model.moves_keys = True
         run.b.hold(1)
-        period = run.promote(run.b)
+        tenure = run.promote(run.b)
         assert run.violations == DROPPED
-        assert period.writes.ever_deleted == {}
+        assert tenure.writes.ever_deleted == {}
 
     def test_is_that_of_a_server_that_was_a_primary_already(self, run: TrackedGroup) -> None:
         run.model.moves_keys = True
         run.a.hold()
-        period = run.promote(run.a)
+        tenure = run.promote(run.a)
         assert run.violations == []
-        assert period.writes.ever_deleted == {"w": 0b11}
+        assert tenure.writes.ever_deleted == {"w": 0b11}
 
 
 # Full syncs
@@ -611,7 +609,7 @@ def test_a_full_sync_overwrites_the_writes_that_it_does_not_bring_back(run: Trac
     run.send(run.b, "REPLICAOF d 6379")
     full_sync(run, run.b, run.d, 1)
     full_sync(run, run.c, run.d)
-    assert run.of["d"].period.writes.overwrites == {
+    assert run.of["d"].tenure.writes.overwrites == {
         ("w", 0): Overwrite("b", NOW, command("b", NOW, "REPLICAOF D 6379"), is_configured=False),
         ("w", 1): Overwrite("c", NOW, None, is_configured=False),
     }

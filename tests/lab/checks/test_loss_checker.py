@@ -116,7 +116,7 @@ class TestLagOfAReplica:
         assert run.violations == []
 
     def test_its_data_come_from_elsewhere(self, run: CheckedGroup) -> None:
-        run.copies.of["b"].period = None
+        run.copies.of["b"].tenure = None
         write_again(run)
         assert run.violations == []
 

@@ -3,7 +3,7 @@
 import pytest
 
 from pyredis.lab.checks.failover_model import ElectionRecord, Suspect
-from pyredis.lab.checks.periods import StartKind
+from pyredis.lab.checks.tenures import StartKind
 from tests.lab.checks.stubs import DOWN, NOW, PAUSED, S, command
 from tests.lab.checks.tracked_group import TrackedGroup, full_sync
 
@@ -194,33 +194,33 @@ class TestReelection:
 
     def test_a_full_sync_reveals_it(self, run: TrackedGroup) -> None:
         full_sync(run, run.b, run.d)
-        period = run.of["b"].period
-        assert period.start.kind is StartKind.REELECTION
-        assert period.start.peers["b"].electable == {"w": 0b11}
+        tenure = run.of["b"].tenure
+        assert tenure.start.kind is StartKind.REELECTION
+        assert tenure.start.peers["b"].electable == {"w": 0b11}
         assert run.of["b"].memory.held == {"w": 0}
-        assert len(period.writes.overwrites) == 2
+        assert len(tenure.writes.overwrites) == 2
 
     def test_not_without_an_election(self, run: TrackedGroup) -> None:
         run.model.chosen_again = None
         full_sync(run, run.b, run.d)
-        period = run.of["b"].period
-        assert period.start.kind is StartKind.BOOT
+        tenure = run.of["b"].tenure
+        assert tenure.start.kind is StartKind.BOOT
 
     def test_not_if_the_sync_loses_nothing(self, run: TrackedGroup) -> None:
         full_sync(run, run.b, run.d, 0, 1)
-        period = run.of["b"].period
-        assert period.start.kind is StartKind.BOOT
+        tenure = run.of["b"].tenure
+        assert tenure.start.kind is StartKind.BOOT
 
     def test_not_if_the_source_is_no_primary_any_more(self, run: TrackedGroup) -> None:
         run.of["d"].is_primary = False
         full_sync(run, run.b, run.d)
-        period = run.of["b"].period
-        assert period.start.kind is StartKind.BOOT
+        tenure = run.of["b"].tenure
+        assert tenure.start.kind is StartKind.BOOT
 
     def test_not_if_the_source_has_restarted(self, run: TrackedGroup) -> None:
         run.d.promote()
         run.copies.on_ready(run.d, "")
         run.d.replication.history.replid = "d" * 40  # b loads the snapshot of the old process.
         full_sync(run, run.b, run.d)
-        period = run.of["b"].period
-        assert period.start.kind is StartKind.BOOT
+        tenure = run.of["b"].tenure
+        assert tenure.start.kind is StartKind.BOOT

@@ -363,7 +363,7 @@ class TestDescriptionOfARestart:
     @pytest.fixture(autouse=True)
     def set_up(self, run: StubRun) -> None:
         copy = run.checkers.loss_checker.copies.of["a"]
-        assert copy.period.start.previous_exit == ""
+        assert copy.tenure.start.previous_exit == ""
         run.a.ended_us = 5 * S
         run.a.on_end(run.a)
         assert not copy.is_ready
@@ -396,5 +396,5 @@ class TestDescriptionOfARestart:
 
 
 def assert_exit_described(run: StubRun, files: str) -> None:
-    start = run.checkers.loss_checker.copies.of["a"].period.start
+    start = run.checkers.loss_checker.copies.of["a"].tenure.start
     assert start.previous_exit == f"a went down at 5.000 s (killed) {files}"

@@ -29,7 +29,7 @@ class TrackedGroup(StubRun):
         self.world.now_us = 2 * S
         for node in (self.a, self.b, self.c):
             self.hold(node, 0, 1)
-        self.first = self.of["a"].period
+        self.first = self.of["a"].tenure
         self.world.now_us = NOW
         self.written.clear()
         self.model.calls.clear()
@@ -44,7 +44,7 @@ class TrackedGroup(StubRun):
     def promote(self, node: StubDataNode) -> Any:
         node.promote()
         self.copies.observe(node)
-        return self.of[node.name].period
+        return self.of[node.name].tenure
 
     def follow(self, node: StubDataNode, primary: StubDataNode, *, is_synced: bool = True) -> None:
         node.follow(primary, is_synced=is_synced)

@@ -1,4 +1,4 @@
-"""Trees of periods that are built by hand, for the tests of the causes of a lost write.
+"""Trees of tenures that are built by hand, for the tests of the causes of a lost write.
 
 The write is number 3 of the client w. The first primary, a, acknowledged it at 5 s.
 """
@@ -9,7 +9,7 @@ from pyredis.lab.checks.causes import LossAnalysis
 from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.failover_model import ElectionRecord
 from pyredis.lab.checks.losses import Cause, Verdict
-from pyredis.lab.checks.periods import PeerSnapshot, PeriodWrites, PrimaryPeriod, Start, StartKind
+from pyredis.lab.checks.tenures import PeerSnapshot, Start, StartKind, Tenure, TenureWrites
 from pyredis.lab.checks.write_sets import Writes
 from tests.lab.checks.stubs import S, ScriptedModel, StubRun, command
 
@@ -32,7 +32,7 @@ def peer(held: Writes = HAS, electable: Writes = LACKS, **fields: Any) -> PeerSn
         held,
         electable,
         is_incomplete=False,
-        period=None,
+        tenure=None,
         is_primary=False,
         is_promotable=False,
         fault="fault",
@@ -47,51 +47,51 @@ def show(verdict: Verdict | None) -> str | None:
     return f"{verdict.cause.value if verdict.cause else 'violation'}: {verdict.why}"
 
 
-class PeriodTree(StubRun):
-    """A run whose periods a test adds. ``first`` is that of a, which has executed the write."""
+class TenureTree(StubRun):
+    """A run whose tenures a test adds. ``first`` is that of a, which has executed the write."""
 
     def __init__(self) -> None:
         super().__init__("a b c d")
         self.copies = Copies(ScriptedModel(self), print, print)
         self.w.acknowledge(3, "a", 5 * S)
-        self.first = self.add_period("a", BOOT, 0, None, HAS)
+        self.first = self.add_tenure("a", BOOT, 0, None, HAS)
         self.owners = self.copies.owners[WRITE] = [self.first]
 
-    def add_period(
+    def add_tenure(
         self,
         node: str,
         start: StartKind,
         at_us: int,
-        parent: PrimaryPeriod | None,
+        parent: Tenure | None,
         held: Writes = LACKS,
-    ) -> PrimaryPeriod:
+    ) -> Tenure:
         """Make a server a primary. If it is elected, all other servers have failed."""
         peers = {name: peer({}) for name in self.nodes if name != node}
         election = ElectionRecord({}) if start in (PROMOTION, REELECTION) else None
         begin = Start(start, at_us, peers, election, was_synced=True, previous_exit="restart")
-        period = PrimaryPeriod(node, begin, parent, PeriodWrites(held))
+        tenure = Tenure(node, begin, parent, TenureWrites(held))
         if parent is not None:
-            parent.children.append(period)
+            parent.children.append(tenure)
         copy = self.copies.of[node]
-        copy.period = period
+        copy.tenure = tenure
         copy.memory.held = held
         copy.ready_us = at_us
         copy.is_primary = True
-        return period
+        return tenure
 
-    def chain(self, *starts: StartKind) -> PrimaryPeriod:
+    def chain(self, *starts: StartKind) -> Tenure:
         """Add successors b, c ... of a, at 10 s, 20 s ..., which lack the write."""
-        period = self.first
+        tenure = self.first
         for number, start in enumerate(starts, 1):
-            period = self.add_period("abcd"[number], start, number * 10 * S, period)
-        return period
+            tenure = self.add_tenure("abcd"[number], start, number * 10 * S, tenure)
+        return tenure
 
     @property
     def analysis(self) -> LossAnalysis:
         return LossAnalysis(self.copies, self.model, self.w, 3)
 
-    def missing_on(self, period: PrimaryPeriod) -> str | None:
-        return show(self.analysis.missing_on(period))
+    def missing_on(self, tenure: Tenure) -> str | None:
+        return show(self.analysis.missing_on(tenure))
 
 
 def not_replicated(node: str = "b", time_s: int = 10) -> str:

@@ -2,8 +2,8 @@
 
 ``copies.py`` writes them and has a worked example; ``causes.py`` reads them.
 
-A *period* is the time for which one process is a primary. It begins when the process starts or is
-promoted. Its *parent* is the period whose data the server had at that moment, so periods form
+A *tenure* is the time for which one process is a primary. It begins when the process starts or is
+promoted. Its *parent* is the tenure whose data the server had at that moment, so tenures form
 trees. Here a was killed, b took over, and a came back as a second primary:
 
     a, BOOT at 0 s
@@ -28,7 +28,7 @@ class StartKind(enum.Enum):
     BOOT = "boot"
     """The server replaces nobody: it is new, has restarted after being a replica, or was reset."""
     RESTART = "restart"
-    """The primary of the parent period has started again."""
+    """The primary of the parent tenure has started again."""
     PROMOTION = "promotion"
     """A running replica was promoted."""
     REELECTION = "reelection"
@@ -36,12 +36,12 @@ class StartKind(enum.Enum):
 
 
 class PeerSnapshot(NamedTuple):
-    """The state of another server at the start of a period."""
+    """The state of another server at the start of a tenure."""
 
     held: Writes  # in its memory or, if it was down, possibly in its files
     electable: Writes  # what the failover could have kept by choosing it; empty for no candidate
     is_incomplete: bool  # it was a candidate, and lacked writes that the winner had by then
-    period: PrimaryPeriod | None  # the period that its data came from
+    tenure: Tenure | None  # the tenure that its data came from
     is_primary: bool  # it was running as a primary
     is_promotable: bool  # it was running as a replica, and its settings allow a promotion
     fault: str  # how it had failed or was cut off; "" if it was healthy, or without an election
@@ -49,13 +49,13 @@ class PeerSnapshot(NamedTuple):
 
 
 class Start(NamedTuple):
-    """How a period began."""
+    """How a tenure began."""
 
     kind: StartKind
     time_us: int
     peers: dict[str, PeerSnapshot]  # all other data servers that had ever run, by name
     election: ElectionRecord | None = None  # None at the start of a process
-    was_synced: bool = False  # the process had been in sync with the primary of the parent period
+    was_synced: bool = False  # the process had been in sync with the primary of the parent tenure
     previous_exit: str = ""  # after a restart: how the server went down, and which files it left
 
     @property
@@ -81,8 +81,8 @@ class Overwrite(NamedTuple):
 
 
 @dataclass(slots=True)
-class PeriodWrites:
-    """What a primary did with clients' writes during its period."""
+class TenureWrites:
+    """What a primary did with clients' writes during its tenure."""
 
     ever_held: Writes
     """The writes that it inherited, executed or imported, even if it deleted them later."""
@@ -104,31 +104,31 @@ class Demotion:
     """By client: why its slot may have been separated from its keys at that moment."""
     handoff_verdicts: dict[WriteId, Verdict] = field(default_factory=dict)
     """The writes that it may discard, because an atomic move has taken its last slot."""
-    followed: PrimaryPeriod | None = None
-    """The first other period whose data the server then had."""
+    followed: Tenure | None = None
+    """The first other tenure whose data the server then had."""
 
 
 @dataclass(eq=False, slots=True)
-class PrimaryPeriod:
-    """The time for which one process is a primary. Periods are compared by identity."""
+class Tenure:
+    """The time for which one process is a primary. Tenures are compared by identity."""
 
     node: str
     start: Start
-    parent: PrimaryPeriod | None
-    writes: PeriodWrites
+    parent: Tenure | None
+    writes: TenureWrites
     shard: str = ""  # empty outside a cluster
-    children: list[PrimaryPeriod] = field(default_factory=list)  # oldest first
+    children: list[Tenure] = field(default_factory=list)  # oldest first
     demotion: Demotion = field(default_factory=Demotion)
 
-    def lineage(self) -> Iterator[PrimaryPeriod]:
-        """Yield this period, its parent, and so on up to the root."""
-        period: PrimaryPeriod | None = self
-        while period is not None:
-            yield period
-            period = period.parent
+    def lineage(self) -> Iterator[Tenure]:
+        """Yield this tenure, its parent, and so on up to the root."""
+        tenure: Tenure | None = self
+        while tenure is not None:
+            yield tenure
+            tenure = tenure.parent
 
-    def before_restarts(self) -> PrimaryPeriod:
-        """Return the period in which this server became a primary, ignoring later restarts."""
+    def before_restarts(self) -> Tenure:
+        """Return the tenure in which this server became a primary, ignoring later restarts."""
         return next(each for each in self.lineage() if each.start.kind is not StartKind.RESTART)
 
     def was_replaced(self) -> bool:
