@@ -24,7 +24,7 @@ from pathlib import Path
 from compat.environments import redis_server
 from compat.sustained.cases import EXPECTED_FAILURES, Case, cases
 from compat.sustained.run import Side
-from compat.sustained.verdict import Figures, Verdict, judge
+from compat.sustained.verdict import Figures, FigureVerdict, judge
 from pyredis import local
 from pyredis.tools.console import exit_on_signals
 
@@ -42,7 +42,7 @@ def report(ours: Figures, reference: Figures) -> list[str]:
         theirs = "" if other is None else _number(other.value)
         limit = "" if figure.limit == math.inf else _number(figure.limit)
         print(f"  {name:56}{_number(figure.value):>10}{theirs:>10}{limit:>10}  {verdict}".rstrip())
-        if verdict is Verdict.FAILS:
+        if verdict is FigureVerdict.FAILS:
             failures.append(name)
     return failures
 

@@ -40,7 +40,7 @@ Figures = dict[str, Figure]
 """Figures by a name that includes their unit."""
 
 
-class Verdict(StrEnum):
+class FigureVerdict(StrEnum):
     """The result for one figure of pyredis, as it is printed."""
 
     HOLDS = ""
@@ -48,13 +48,13 @@ class Verdict(StrEnum):
     FAILS = "FAILS"
 
 
-def judge(ours: Figure, reference: Figure | None) -> Verdict:
+def judge(ours: Figure, reference: Figure | None) -> FigureVerdict:
     """Judge a figure, given that of Redis, or None if Redis has not run."""
     if not ours.is_excessive:
-        return Verdict.HOLDS
+        return FigureVerdict.HOLDS
     if reference and reference.is_excessive and ours.value <= _SHARED_FACTOR * reference.value:
-        return Verdict.SHARED
-    return Verdict.FAILS
+        return FigureVerdict.SHARED
+    return FigureVerdict.FAILS
 
 
 class Sample(NamedTuple):

@@ -69,7 +69,7 @@ class Result(TypedDict):
     values: dict[str, str]  # by measure
 
 
-class Verdict(TypedDict):
+class PredictionVerdict(TypedDict):
     """The verdict on a prediction."""
 
     is_right: bool
@@ -195,19 +195,21 @@ def _place_captions(
         )
 
 
-def judge(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+def judge(prediction: Prediction, result: Result, answer: float | None) -> PredictionVerdict:
     """Compare a number, or the index of a choice, with the run. None is never right."""
     if prediction["choices"]:
         return _judge_choice(prediction, result, answer)
     return _judge_number(prediction, result, answer)
 
 
-def _judge_choice(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+def _judge_choice(
+    prediction: Prediction, result: Result, answer: float | None
+) -> PredictionVerdict:
     choices = prediction["choices"]
     right = right_choices(prediction, result)
     wrong = (at for at in range(len(choices)) if at not in right)
     shown = (f"{ascii_lowercase[at]}) {choices[at]['text']}" for at in right)
-    verdict: Verdict = {
+    verdict: PredictionVerdict = {
         "is_right": answer in right,
         "answer": "; ".join(shown) or "none of the choices",
         "mistake": next((at for at in wrong if at == answer), None),
@@ -217,7 +219,9 @@ def _judge_choice(prediction: Prediction, result: Result, answer: float | None) 
     return verdict
 
 
-def _judge_number(prediction: Prediction, result: Result, answer: float | None) -> Verdict:
+def _judge_number(
+    prediction: Prediction, result: Result, answer: float | None
+) -> PredictionVerdict:
     value = result["values"][prediction["measure"]]
     number = number_in(value)
     if answer is None or number is None:

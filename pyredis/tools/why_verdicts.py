@@ -30,7 +30,7 @@ class Migration(Enum):
     STUCK = auto()
 
 
-class Verdict(NamedTuple):
+class HealthVerdict(NamedTuple):
     """The state of a group."""
 
     text: str
@@ -142,30 +142,32 @@ _CLUSTER_SYMPTOMS: Final = (
 _RAFT_ROUTINE: Final = (raft.Requirement.NONE, raft.Requirement.TIMER)  # a leader, a follower
 
 
-def verdict_on(command: str, answers: Mapping[str, Answers], silent: Collection[str]) -> Verdict:
+def verdict_on(
+    command: str, answers: Mapping[str, Answers], silent: Collection[str]
+) -> HealthVerdict:
     """Sum up the ``answers`` of a group's members, which are given by name.
 
     ``command`` is "SENTINEL", "CLUSTER" or "RAFT". The members in ``silent`` have not answered.
     """
     if not answers:
-        return Verdict("no member has answered")
+        return HealthVerdict("no member has answered")
     if command == "SENTINEL":
-        healthy = Verdict("the primary answers, so no failover is needed")
+        healthy = HealthVerdict("the primary answers, so no failover is needed")
         return _first_symptom(_SENTINEL_SYMPTOMS, _SENTINEL_ROUTINE, answers) or healthy
     if command == "CLUSTER":
         nodes = "the nodes that answer" if silent else "all nodes"
-        healthy = Verdict(f"{nodes} serve clients, and no failover is in progress")
+        healthy = HealthVerdict(f"{nodes} serve clients, and no failover is in progress")
         problem = _first_symptom(_CLUSTER_SYMPTOMS, _CLUSTER_ROUTINE, answers)
         # In a healthy cluster, whoever is refused is a stranger.
         if problem and (refused := [name for name, each in answers.items() if each.get("bus")]):
-            return Verdict(f"links of the bus are refused at {', '.join(refused)}", "bus")
+            return HealthVerdict(f"links of the bus are refused at {', '.join(refused)}", "bus")
         return problem or healthy
     return _raft_verdict(answers, silent)
 
 
 def _first_symptom(
     symptoms: Iterable[_Symptom], routine: Collection[Enum], answers: Mapping[str, Answers]
-) -> Verdict | None:
+) -> HealthVerdict | None:
     for codes, topic, text in symptoms:
         nodes = [
             name
@@ -173,9 +175,9 @@ def _first_symptom(
             if any(code.name in by_topic.get("codes", ()) for code in codes)
         ]
         if nodes:
-            return Verdict(text.format(nodes=", ".join(nodes)), topic)
+            return HealthVerdict(text.format(nodes=", ".join(nodes)), topic)
     if nodes := [name for name, each in answers.items() if not _is_routine(each, routine)]:
-        return Verdict(_PROBLEM.format(nodes=", ".join(nodes)), "failover")
+        return HealthVerdict(_PROBLEM.format(nodes=", ".join(nodes)), "failover")
     return None
 
 
@@ -184,7 +186,7 @@ def _is_routine(answers: Answers, routine: Collection[Enum]) -> bool:
     return any(answers.get("codes") == [code.name] for code in routine)
 
 
-def _raft_verdict(answers: Mapping[str, Answers], silent: Collection[str]) -> Verdict:
+def _raft_verdict(answers: Mapping[str, Answers], silent: Collection[str]) -> HealthVerdict:
     claims = {
         name: (each["leader-id"][0], each["term"][0])
         for name, each in answers.items()
@@ -192,12 +194,12 @@ def _raft_verdict(answers: Mapping[str, Answers], silent: Collection[str]) -> Ve
     }
     different_claims = set(claims.values())
     if not different_claims:
-        return Verdict("no leader is known", "leader")
+        return HealthVerdict("no leader is known", "leader")
     if len(different_claims) > 1:
-        return Verdict("the members disagree on the leader or its term", "leader")
+        return HealthVerdict("the members disagree on the leader or its term", "leader")
     leader, term = different_claims.pop()
     if leader in silent:
-        return Verdict(f"the last known leader, {leader}, does not answer", "leader")
+        return HealthVerdict(f"the last known leader, {leader}, does not answer", "leader")
     claim = f"{leader} leads term {term}"
     others = [
         name
@@ -205,9 +207,9 @@ def _raft_verdict(answers: Mapping[str, Answers], silent: Collection[str]) -> Ve
         if name not in claims or not _is_routine(each, _RAFT_ROUTINE)
     ]
     if others:
-        return Verdict(f"{claim}, but a problem is reported by {', '.join(others)}", "leader")
+        return HealthVerdict(f"{claim}, but a problem is reported by {', '.join(others)}", "leader")
     # The summary names the silent members anyway, so the errors of links to them add nothing.
     errors = (line for each in answers.values() for line in each.get("peers", ()))
     if any(line.partition(": ")[0] not in silent for line in errors):
-        return Verdict(f"{claim}, but some members cannot reach each other", "peers")
-    return Verdict(claim)
+        return HealthVerdict(f"{claim}, but some members cannot reach each other", "peers")
+    return HealthVerdict(claim)

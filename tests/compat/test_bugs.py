@@ -11,7 +11,7 @@ from compat.bugs.catalog import PROGRAMS
 from compat.bugs.failovers import __main__ as failovers
 from compat.bugs.verdicts.__main__ import Result, judge
 from compat.bugs.verdicts.programs import Program
-from compat.bugs.verdicts.searched import Verdict
+from compat.bugs.verdicts.searched import SearchVerdict
 from compat.bugs.verdicts.truth import Truth
 from tests.support import ROOT
 
@@ -49,7 +49,9 @@ def test_the_check_rejects_other_verdicts() -> None:
 def test_the_check_of_the_search_rejects_wrong_verdicts(
     truth: Truth, claim: Truth | None, outcome: str, strict_outcome: str, is_right: bool
 ) -> None:
-    result = Result(Program.draw(1), truth, Verdict(claim, outcome), Verdict(claim, strict_outcome))
+    result = Result(
+        Program.draw(1), truth, SearchVerdict(claim, outcome), SearchVerdict(claim, strict_outcome)
+    )
     assert judge([result]) == is_right
 
 

@@ -15,7 +15,7 @@ from pyredis.sentinel.model.attachment import Delay
 from pyredis.sentinel.model.events import ElectionLost, SdownReason
 from pyredis.sentinel.model.failover import Selection
 from tests.soak import harm
-from tests.soak.harm import Result, Verdict, Write
+from tests.soak.harm import HarmVerdict, Result, Write
 from tests.support.scenarios import with_extensions
 
 pytestmark = pytest.mark.slow
@@ -40,7 +40,7 @@ BOTH_CRASH = "at 3s kill {a,b}\nat 3s erase b\nat 3s start b\n"
 
 
 def test_an_ordinary_failover_is_harmless() -> None:
-    assert harm.judge(pair("at 3s kill a"), seed=1) == (Verdict.HARMLESS, "")
+    assert harm.judge(pair("at 3s kill a"), seed=1) == (HarmVerdict.HARMLESS, "")
 
 
 def test_a_split_vote_may_delay_a_promotion_beyond_the_failover_time() -> None:
@@ -55,7 +55,7 @@ def test_a_split_vote_may_delay_a_promotion_beyond_the_failover_time() -> None:
 def test_an_extension_that_keeps_a_group_down_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(BestCopy, "delay", lambda self, now_ms: Delay(now_ms + 1000, "a veto"))
     verdict, text = harm.judge(pair(BOTH_CRASH), seed=1)
-    assert verdict is Verdict.HARMED
+    assert verdict is HarmVerdict.HARMED
     assert text.endswith("1 clients stay unserved")
 
 
@@ -69,7 +69,7 @@ def test_an_extension_that_loses_confirmed_writes_is_found(monkeypatch: pytest.M
     monkeypatch.setattr(Simulation, "report", lambda self, violation: None)
     settings = "config b: replica-priority 0\nset ha-data-wait 0\n"
     verdict, text = harm.judge(pair(f"{settings}{BOTH_CRASH}at 6s start a"), seed=1)
-    assert verdict is Verdict.HARMED
+    assert verdict is HarmVerdict.HARMED
     assert text.startswith("19 confirmed writes are lost")
 
 
@@ -92,7 +92,7 @@ def test_a_failover_that_redis_would_make_a_moment_later_is_explained(
     monkeypatch.setattr(BestCopy, "primary_down_at", suspect_early)
     scenario = pair(f"set ha-data-wait 0\n{faults}")
     verdict, text = harm.judge(scenario, seed=1)
-    assert verdict is Verdict.EXPLAINED, text
+    assert verdict is HarmVerdict.EXPLAINED, text
 
 
 def test_an_extension_that_lets_another_node_take_a_slot_is_found(
@@ -115,15 +115,15 @@ def test_an_extension_that_lets_another_node_take_a_slot_is_found(
     with_claim = parse_scenario(f"{text}{theft}at 3100ms b1: CLUSTER ADDSLOTS 0")
     monkeypatch.setattr(harm, "with_extensions", with_theft)
     monkeypatch.setattr(Simulation, "report", lambda self, violation: None)
-    assert harm.judge(parse_scenario(text), seed=1)[0] is Verdict.HARMED
+    assert harm.judge(parse_scenario(text), seed=1)[0] is HarmVerdict.HARMED
 
 
 @pytest.mark.parametrize(
     ("shifted", "verdict"),
-    [("xy", Verdict.EXPLAINED), ("x", Verdict.HARMED), ("y", Verdict.HARMED)],
+    [("xy", HarmVerdict.EXPLAINED), ("x", HarmVerdict.HARMED), ("y", HarmVerdict.HARMED)],
 )
 def test_the_harm_of_each_client_needs_an_explanation_of_its_own(
-    monkeypatch: pytest.MonkeyPatch, shifted: str, verdict: Verdict
+    monkeypatch: pytest.MonkeyPatch, shifted: str, verdict: HarmVerdict
 ) -> None:
     # The first run has the extensions, and the second has none. Each shifted run harms one client.
     unserved = chain([{"x", "y"}, set()], ({client} for client in cycle(shifted)))

@@ -191,7 +191,7 @@ def _is_served(simulation: Simulation, client: SimClient) -> bool:
 # The search for harm
 
 
-class Verdict(Enum):
+class HarmVerdict(Enum):
     """The result of one seed."""
 
     HARMLESS = "without harm"
@@ -201,28 +201,28 @@ class Verdict(Enum):
 
 
 @reduced_gc()  # once for all its runs, since entering it visits every object
-def judge(scenario: Scenario, seed: int) -> tuple[Verdict, str]:
+def judge(scenario: Scenario, seed: int) -> tuple[HarmVerdict, str]:
     """Compare ``all`` with ``none``. Return the verdict, and a description of any difference."""
     extended = run(scenario, seed, "all")
     if extended.violation:
-        return Verdict.FAILED, extended.violation
+        return HarmVerdict.FAILED, extended.violation
     if not extended.lost & extended.confirmed and not extended.unserved:
-        return Verdict.HARMLESS, ""
+        return HarmVerdict.HARMLESS, ""
     plain = run(scenario, seed, "none")
     if plain.violation:
-        return Verdict.FAILED, plain.violation
+        return HarmVerdict.FAILED, plain.violation
     lost = extended.lost & extended.confirmed & plain.kept
     unserved = extended.unserved - plain.unserved
     if not lost and not unserved:
-        return Verdict.HARMLESS, ""
+        return HarmVerdict.HARMLESS, ""
     harm = f"{len(lost)} confirmed writes are lost, and {len(unserved)} clients stay unserved"
     changes = [
         _explanation(scenario, seed, {w for w in lost if w.client == client}, unserved & {client})
         for client in sorted({write.client for write in lost} | unserved)
     ]
     if not all(changes):
-        return Verdict.HARMED, harm
-    return Verdict.EXPLAINED, f"{harm}; also with none, if {', and if '.join(changes)}"
+        return HarmVerdict.HARMED, harm
+    return HarmVerdict.EXPLAINED, f"{harm}; also with none, if {', and if '.join(changes)}"
 
 
 def _explanation(scenario: Scenario, seed: int, lost: set[Write], unserved: set[str]) -> str:
@@ -278,19 +278,19 @@ def _shifted(scenario: Scenario, from_us: int, shift_us: int) -> Scenario:
     return replace(scenario, steps=steps, end_us=end_us)
 
 
-def _judge_seed(kind: str, seed: int) -> tuple[Verdict, str]:
+def _judge_seed(kind: str, seed: int) -> tuple[HarmVerdict, str]:
     return judge(_comparable(kind, seed), seed)
 
 
 def _search(kind: str, seeds: Sequence[int], jobs: int) -> int:
-    counts = Counter[Verdict]()
+    counts = Counter[HarmVerdict]()
     results = map_seeds(partial(_judge_seed, kind), seeds, jobs)
     for seed, (verdict, text) in zip(seeds, results, strict=True):
         counts[verdict] += 1
         if text:
             print(f"seed {seed}: {verdict.value}: {text}", flush=True)
-    print(f"{len(seeds)} seeds:", ", ".join(f"{counts[each]} {each.value}" for each in Verdict))
-    return int(Verdict.HARMED in counts or Verdict.FAILED in counts)
+    print(f"{len(seeds)} seeds:", ", ".join(f"{counts[each]} {each.value}" for each in HarmVerdict))
+    return int(HarmVerdict.HARMED in counts or HarmVerdict.FAILED in counts)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -27,7 +27,7 @@ from typing import Final
 
 from compat.bugs.reference import RedisServer
 from compat.bugs.verdicts.programs import Program
-from compat.bugs.verdicts.searched import Verdict, verdicts_of
+from compat.bugs.verdicts.searched import SearchVerdict, verdicts_of
 from compat.bugs.verdicts.truth import Truth, truth_of
 
 _USUAL_FAULTS: Final = ("lost-reply", "dropped-connection", "restart", "script-flush")
@@ -39,8 +39,8 @@ class Result:
 
     program: Program
     truth: Truth
-    verdict: Verdict
-    strict_verdict: Verdict
+    verdict: SearchVerdict
+    strict_verdict: SearchVerdict
 
     @property
     def is_wrong(self) -> bool:

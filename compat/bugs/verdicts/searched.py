@@ -15,7 +15,7 @@ from compat.environments import ROOT
 from pyredis.testing import no_faults, retried
 
 
-class Verdict(NamedTuple):
+class SearchVerdict(NamedTuple):
     """What the fault search reports: the worst result of a case, and the outcome of the test."""
 
     claim: Truth | None  # None if some cases have not been tried, and the others have survived
@@ -24,7 +24,7 @@ class Verdict(NamedTuple):
 
 def verdicts_of(
     programs: Sequence[Program], faults: Sequence[str], options: Sequence[str], *, strict: bool
-) -> dict[Program, Verdict]:
+) -> dict[Program, SearchVerdict]:
     """Run pytest in this process, with further ``options``. Return the verdicts."""
     collector = _Collector(programs, faults, strict=strict)
     os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
@@ -42,7 +42,7 @@ class _Collector:
         self._faults = faults
         self._strict = strict
         self._programs = programs
-        self.verdicts: dict[Program, Verdict] = {}
+        self.verdicts: dict[Program, SearchVerdict] = {}
 
     @pytest.fixture
     def servers(self, request: pytest.FixtureRequest) -> Any:
@@ -61,7 +61,7 @@ class _Collector:
         if report.when == "call" or report.failed:
             index = int(report.nodeid.partition("[")[2].removesuffix("]"))
             claim = _claim_of(dict(report.user_properties))
-            self.verdicts[self._programs[index]] = Verdict(claim, report.outcome)
+            self.verdicts[self._programs[index]] = SearchVerdict(claim, report.outcome)
 
 
 def _claim_of(properties: dict[str, object]) -> Truth | None:

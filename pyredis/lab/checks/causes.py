@@ -22,7 +22,7 @@ A verdict says "them", because the writes with equal verdicts are reported toget
 from itertools import takewhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.losses import Cause, LossVerdict, seconds
 from pyredis.lab.checks.tenures import StartKind, Tenure
 from pyredis.lab.checks.write_sets import WriteId
 
@@ -39,7 +39,7 @@ class _Fate(NamedTuple):
 
     tenure: Tenure  # the one that still has the write, deleted it, or began without it
     lost_us: int = _NEVER_US
-    verdict: Verdict | None = None  # None if the tenure still has the write
+    verdict: LossVerdict | None = None  # None if the tenure still has the write
 
 
 class LossAnalysis:
@@ -55,7 +55,7 @@ class LossAnalysis:
         self._acknowledgement = client.ledger.acknowledged[number]
         self._owners = copies.owners.get(self._write, [])
 
-    def missing_on(self, primary: Tenure) -> Verdict | None:
+    def missing_on(self, primary: Tenure) -> LossVerdict | None:
         """Return the cause for which a primary that serves the client lacks the write.
 
         Return None if that is not a loss, because the primary has not replaced one that had the
@@ -70,14 +70,14 @@ class LossAnalysis:
             lacking.insert(0, tenure)
         return self._judge_overwrite(lacking)
 
-    def deleted(self) -> Verdict | None:
+    def deleted(self) -> LossVerdict | None:
         """Return the cause of the loss if the last primary with the write deleted it, else None."""
         if not self._owners:
             return None
         fate = self._final_fate()
         return fate.verdict if self._write in fate.tenure.writes.deletions else None
 
-    def missing_everywhere(self) -> Verdict:
+    def missing_everywhere(self) -> LossVerdict:
         """Return the cause of the loss of a write that no server has.
 
         This is the last resort, if ``missing_on`` has no verdict for any serving primary.
@@ -96,14 +96,16 @@ class LossAnalysis:
             return verdict
         node = self._copies.of[fate.tenure.node].node
         if node.ended_us < fate.tenure.start.time_us or not node.ended_us:
-            return Verdict.violation(f"{node.name} has not exited, but no server has the writes")
-        return Verdict(
+            return LossVerdict.violation(
+                f"{node.name} has not exited, but no server has the writes"
+            )
+        return LossVerdict(
             Cause.NOT_PERSISTED,
             f"{node.name} went down at {seconds(node.ended_us)} ({node.end}), "
             "and no file has the writes",
         )
 
-    def _judge_cycle(self, holder: Tenure) -> Verdict | None:
+    def _judge_cycle(self, holder: Tenure) -> LossVerdict | None:
         """Return why a primary has copied one of its own replicas, or None if it has not.
 
         The two then replicate from each other. No new tenure begins, since neither is a primary.
@@ -114,23 +116,23 @@ class LossAnalysis:
         synced_at = seconds(overwrite.time_us)
         why = f"{holder.node} completed a full sync from its own replica at {synced_at}"
         if overwrite.replicaof is not None:
-            return Verdict(Cause.ORDERED, f"{overwrite.replicaof}; {why}")
+            return LossVerdict(Cause.ORDERED, f"{overwrite.replicaof}; {why}")
         if holder.was_replaced():
-            return Verdict(Cause.TWO_PRIMARIES, f"{holder.node} had been replaced; {why}")
-        return Verdict.violation(f"{why}, which no failover had chosen")
+            return LossVerdict(Cause.TWO_PRIMARIES, f"{holder.node} had been replaced; {why}")
+        return LossVerdict.violation(f"{why}, which no failover had chosen")
 
-    def _judge_never_executed(self) -> Verdict:
+    def _judge_never_executed(self) -> LossVerdict:
         node = self._copies.of[self._acknowledgement.node].node
         if not node.engine.config.replica_read_only:
-            return Verdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
-        return Verdict.violation(f"{node.name} acknowledged them, but no primary executed them")
+            return LossVerdict(Cause.ORDERED, f"the operator made the replica {node.name} writable")
+        return LossVerdict.violation(f"{node.name} acknowledged them, but no primary executed them")
 
     def _was_held_by(self, tenure: Tenure) -> bool:
         return self._write.is_in(tenure.writes.ever_held)
 
     # The write was in the lineage of the primary
 
-    def _judge_succession(self, holder: Tenure, lacking: list[Tenure]) -> Verdict | None:
+    def _judge_succession(self, holder: Tenure, lacking: list[Tenure]) -> LossVerdict | None:
         """Judge the first event that kept the write of ``holder`` from the later tenures."""
         deletion = holder.writes.deletions.get(self._write)
         if deletion is not None and (not lacking or deletion.time_us <= lacking[0].start.time_us):
@@ -143,15 +145,15 @@ class LossAnalysis:
                 return self._blame_import(holder, self._judge_promotion(tenure))
         return None
 
-    def _blame_import(self, holder: Tenure, verdict: Verdict) -> Verdict:
+    def _blame_import(self, holder: Tenure, verdict: LossVerdict) -> LossVerdict:
         """Return the verdict for a write that ``holder`` has not passed on, given the usual one."""
         is_imported = self._write.is_in(holder.writes.imported)
         if not is_imported or verdict.cause not in (Cause.NOT_REPLICATED, Cause.NOT_PERSISTED):
             return verdict
         why = f"{holder.node} had imported them atomically; {verdict.why}"
-        return Verdict(Cause.UNREPLICATED_IMPORT, why)
+        return LossVerdict(Cause.UNREPLICATED_IMPORT, why)
 
-    def _find_wrong_reelection(self, lacking: list[Tenure]) -> Verdict | None:
+    def _find_wrong_reelection(self, lacking: list[Tenure]) -> LossVerdict | None:
         """Return the violation if a failover should not have chosen a restarted primary again."""
         for tenure in lacking:
             if tenure.start.kind is StartKind.REELECTION:
@@ -160,17 +162,17 @@ class LossAnalysis:
                     return verdict
         return None
 
-    def _judge_deletion(self, tenure: Tenure) -> Verdict:
+    def _judge_deletion(self, tenure: Tenure) -> LossVerdict:
         deletion = tenure.writes.deletions[self._write]
-        return deletion.justification or Verdict.violation(
+        return deletion.justification or LossVerdict.violation(
             f"{tenure.node} deleted them at {seconds(deletion.time_us)} while running as a primary"
         )
 
-    def _judge_restart(self, tenure: Tenure) -> Verdict:
+    def _judge_restart(self, tenure: Tenure) -> LossVerdict:
         start = tenure.start
         holders = {name: peer for name, peer in start.peers.items() if self._write.is_in(peer.held)}
         if not holders:
-            return Verdict(Cause.NOT_PERSISTED, start.previous_exit)
+            return LossVerdict(Cause.NOT_PERSISTED, start.previous_exit)
         # A holder that has gone on to a later tenure does not follow the restarted server.
         replicas = [
             name
@@ -185,12 +187,12 @@ class LossAnalysis:
         old = promoted.parent
         is_unrequested = election is not None and election.is_handover and election.request is None
         if is_unrequested and old is not None and old.node in holders:
-            return Verdict.violation(
+            return LossVerdict.violation(
                 f"{why}; {old.node} had handed over without an operator's command"
             )
-        return Verdict(Cause.RESTARTED_PRIMARY, why)
+        return LossVerdict(Cause.RESTARTED_PRIMARY, why)
 
-    def _judge_promotion(self, tenure: Tenure) -> Verdict:
+    def _judge_promotion(self, tenure: Tenure) -> LossVerdict:
         """Judge the failover that began a tenure without the write."""
         start = tenure.start
         election = start.election
@@ -207,26 +209,28 @@ class LossAnalysis:
         if old is None:  # It is the same server, which lost the write while it was a replica.
             return self._judge_replicas(tenure, f"{promoted} again")
         if election.is_handover and tenure.parent is replaced and self._write.is_in(old.held):
-            return Verdict.violation(f"{replaced.node} handed over, but {promoted} without them")
+            return LossVerdict.violation(
+                f"{replaced.node} handed over, but {promoted} without them"
+            )
         if not old.fault:
             command = election.request or old.replicaof
             failed = start.peers.get(election.replaced)
             if command is None and old.is_primary and failed is not None and failed.fault:
                 why = f"{failed.fault}; {promoted}, and {replaced.node} was a second primary"
-                return Verdict(Cause.TWO_PRIMARIES, why)
+                return LossVerdict(Cause.TWO_PRIMARIES, why)
             if command is None:
-                return Verdict.violation(
+                return LossVerdict.violation(
                     f"{promoted} without them, although {replaced.node} was healthy"
                 )
-            return Verdict(Cause.ORDERED, f"{command}, and {promoted} without them")
+            return LossVerdict(Cause.ORDERED, f"{command}, and {promoted} without them")
         if self._acknowledgement.time_us > start.time_us:
             why = f"{promoted}, and {replaced.node} still accepted writes"
             if election.request is not None and not election.is_handover:
-                return Verdict(Cause.ORDERED, f"{election.request}; {why}")
-            return Verdict(Cause.TWO_PRIMARIES, f"{old.fault}; {why}")
+                return LossVerdict(Cause.ORDERED, f"{election.request}; {why}")
+            return LossVerdict(Cause.TWO_PRIMARIES, f"{old.fault}; {why}")
         return self._judge_replicas(tenure, f"{old.fault}; {promoted}")
 
-    def _judge_replicas(self, tenure: Tenure, why: str) -> Verdict:
+    def _judge_replicas(self, tenure: Tenure, why: str) -> LossVerdict:
         """Return the cause of a loss in a justified failover, by the replicas with the write."""
         holders = [
             name
@@ -234,24 +238,26 @@ class LossAnalysis:
             if peer.is_promotable and self._write.is_in(peer.held)
         ]
         if holders:
-            return Verdict(Cause.PASSED_OVER, f"{why}, although {' and '.join(holders)} had them")
-        return Verdict(Cause.NOT_REPLICATED, f"{why}; no eligible replica had them")
+            return LossVerdict(
+                Cause.PASSED_OVER, f"{why}, although {' and '.join(holders)} had them"
+            )
+        return LossVerdict(Cause.NOT_REPLICATED, f"{why}; no eligible replica had them")
 
-    def _judge_choice(self, tenure: Tenure, passed_over: list[str]) -> Verdict:
+    def _judge_choice(self, tenure: Tenure, passed_over: list[str]) -> LossVerdict:
         """Judge a failover that has passed over candidates with the write."""
         election = tenure.start.election
         assert election is not None
         objection = f"although {' and '.join(passed_over)} had them"
         if election.is_named:
-            return Verdict(Cause.ORDERED, f"{election.request}, {objection}")
+            return LossVerdict(Cause.ORDERED, f"{election.request}, {objection}")
         why = f"{_describe_promotion(tenure)}, {objection} and could be promoted"
         was_replica = tenure.start.was_synced and tenure.parent is self._holder_replaced_by(tenure)
         if election.outranked.issuperset(passed_over) and (was_replica or election.ignores_data):
-            return Verdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
+            return LossVerdict(Cause.PRIORITY, f"{why}: its replica-priority is better")
         is_incomplete = all(tenure.start.peers[name].is_incomplete for name in passed_over)
         if is_incomplete and not self._model.moves_keys:
-            return Verdict(Cause.PASSED_OVER, f"{why}, but lacked other writes")
-        return Verdict.violation(why)
+            return LossVerdict(Cause.PASSED_OVER, f"{why}, but lacked other writes")
+        return LossVerdict.violation(why)
 
     def _holder_replaced_by(self, tenure: Tenure) -> Tenure:
         """Return the nearest ancestor with the write, or else the last earlier tenure with it."""
@@ -273,7 +279,7 @@ class LossAnalysis:
 
     # The write was never in the lineage of the primary
 
-    def _judge_overwrite(self, lacking: list[Tenure]) -> Verdict | None:
+    def _judge_overwrite(self, lacking: list[Tenure]) -> LossVerdict | None:
         """Return why primaries that never had the write replaced one that had it, or None."""
         owner = self._owners[-1]
         source = next((each for each in lacking if self._write in each.writes.overwrites), None)
@@ -291,16 +297,16 @@ class LossAnalysis:
         synced_at = seconds(overwrite.time_us)
         why = f"{overwrite.node} completed a full sync from {source.node} at {synced_at}"
         if overwrite.replicaof is not None:
-            return Verdict(Cause.ORDERED, f"{overwrite.replicaof}; {why}")
+            return LossVerdict(Cause.ORDERED, f"{overwrite.replicaof}; {why}")
         if not self._model.is_automatic:
             if overwrite.is_configured:
-                return Verdict(Cause.ORDERED, f"{why}, as configured by the operator")
-            return Verdict.violation(f"{why}, which no operator had requested")
+                return LossVerdict(Cause.ORDERED, f"{why}, as configured by the operator")
+            return LossVerdict.violation(f"{why}, which no operator had requested")
         if self._is_kept_by_its_primary():
             return None  # Only a replica has discarded the write.
         if self._was_second_primary(owner, source, lacking):
-            return Verdict(Cause.TWO_PRIMARIES, f"{owner.node} was a second primary; {why}")
-        return Verdict.violation(f"{why}, which no failover had chosen")
+            return LossVerdict(Cause.TWO_PRIMARIES, f"{owner.node} was a second primary; {why}")
+        return LossVerdict.violation(f"{why}, which no failover had chosen")
 
     def _first_failover_from_holder(self, lacking: list[Tenure]) -> Tenure | None:
         """Return the first of these tenures whose failover replaced a primary with the write."""
@@ -374,7 +380,7 @@ class LossAnalysis:
 
     # Following the write from its owners
 
-    def _judge_move(self) -> Verdict | None:
+    def _judge_move(self) -> LossVerdict | None:
         """Find the cause of a loss by following the write's key through its slot migrations."""
         fate = self._final_fate()
         if fate.verdict is not None:
@@ -384,12 +390,12 @@ class LossAnalysis:
         if followed is not None and followed.shard != holder.shard:
             verdict = holder.demotion.migration_verdicts.get(self._client.name)
             verdict = verdict or holder.demotion.handoff_verdicts.get(self._write)
-            return verdict or Verdict.violation(
+            return verdict or LossVerdict.violation(
                 f"{holder.node} discarded them to follow {followed.node} of another shard"
             )
         copy = self._copies.of[holder.node]
         if copy.tenure is not holder:
-            return Verdict(Cause.TWO_PRIMARIES, f"{holder.node} was a second primary")
+            return LossVerdict(Cause.TWO_PRIMARIES, f"{holder.node} was a second primary")
         if not copy.is_primary:
             return None  # It is a replica now, and still has the write.
         if self._model.serves(copy.node, self._client):
@@ -401,7 +407,7 @@ class LossAnalysis:
             arrived_us = copy.memory.arrived_us[self._client.name][self._write.number]
             if arrived_us >= loss.since_us:
                 return loss.verdict
-        return Verdict.violation(
+        return LossVerdict.violation(
             f"{holder.node} has them, but another node serves their slot without them"
         )
 

@@ -39,7 +39,7 @@ from typing import TYPE_CHECKING
 from pyredis.lab.checks import guarded, peers
 from pyredis.lab.checks.data_copy import Change, DataCopy, ReplicationStatus
 from pyredis.lab.checks.failover_model import ElectionRecord, FailoverModel, OperatorCommand
-from pyredis.lab.checks.losses import Cause, Verdict
+from pyredis.lab.checks.losses import Cause, LossVerdict
 from pyredis.lab.checks.tenures import (
     Deletion,
     Overwrite,
@@ -318,7 +318,7 @@ class Copies:
             is_sent = all(self._has_owner_outside(tenure.shard, write) for write in writes)
             justification = self._model.removal_verdict(client, primary.node, is_sent=is_sent)
         else:
-            justification = Verdict(Cause.ORDERED, str(command))
+            justification = LossVerdict(Cause.ORDERED, str(command))
         add(tenure.writes.ever_deleted, client.name, dropped)
         by_handoff = {} if justification else self._handoff_verdicts(primary, client, writes)
         for write in writes:
@@ -327,7 +327,7 @@ class Copies:
 
     def _handoff_verdicts(
         self, primary: DataCopy, client: SimClient, writes: list[WriteId]
-    ) -> dict[WriteId, Verdict]:
+    ) -> dict[WriteId, LossVerdict]:
         """Return those of the writes that the handoff of an atomic move lets a primary discard."""
         loss = self._model.handoff_loss(client, primary.node, primary.own_tenure.shard)
         if loss is None:
@@ -343,7 +343,7 @@ class Copies:
                 verdicts[write] = loss.verdict
         return verdicts
 
-    def _undo_import(self, write: WriteId, verdict: Verdict) -> None:
+    def _undo_import(self, write: WriteId, verdict: LossVerdict) -> None:
         """Make the source's shard answer for a write again, since the target's claim has lost.
 
         The source may have trimmed the write. ``verdict`` justifies that only if none of its
@@ -358,7 +358,7 @@ class Copies:
         if deletion is not None and deletion.justification is None and not was_replicated:
             source.writes.deletions[write] = Deletion(deletion.time_us, verdict)
 
-    def _judge_return(self, write: WriteId, client: SimClient) -> Verdict | None:
+    def _judge_return(self, write: WriteId, client: SimClient) -> LossVerdict | None:
         """Return a verdict if a replaced target is back with the claim that seemed to be lost."""
         target = self.of.get(self._overruled.get(write, ""))
         if target is None or not target.is_ready_primary:
@@ -366,7 +366,7 @@ class Copies:
         if not self._model.serves(target.node, client):
             return None
         why = f"{target.node.name} came back with a claim that its successor had not heard of"
-        return Verdict(Cause.LATE_CLAIM, why)
+        return LossVerdict(Cause.LATE_CLAIM, why)
 
     def _has_left(self, shard: str, write: WriteId) -> bool:
         """Return whether the last move of a write has taken it to another shard."""

@@ -15,7 +15,7 @@ from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.checked_run import CheckedRun
-    from pyredis.lab.checks.losses import Verdict
+    from pyredis.lab.checks.losses import LossVerdict
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
 
@@ -74,7 +74,7 @@ class HandoffLoss(NamedTuple):
     """The writes that a primary may discard because of the handoff of an atomic move."""
 
     since_us: int  # It has got them at this time or later.
-    verdict: Verdict
+    verdict: LossVerdict
 
 
 class ElectionRecord(NamedTuple):
@@ -165,13 +165,13 @@ class FailoverModel:
         """Return whether all keys of a simulated client must now be on one and the same primary."""
         return True
 
-    def migration_verdict(self, client: SimClient) -> Verdict | None:
+    def migration_verdict(self, client: SimClient) -> LossVerdict | None:
         """Return why a migration may have separated the client's slot from its keys, or None."""
         return None
 
     def removal_verdict(
         self, client: SimClient, primary: SimDataNode, *, is_sent: bool
-    ) -> Verdict | None:
+    ) -> LossVerdict | None:
         """Return why a migration may have made a primary remove writes of a client, or None.
 
         ``primary`` has just deleted or replaced the ledger. ``is_sent`` says whether another shard

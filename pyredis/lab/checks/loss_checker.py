@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from pyredis.lab.checks.causes import LossAnalysis
 from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.data_copy import DataCopy
-from pyredis.lab.checks.losses import LostWrites, Verdict
+from pyredis.lab.checks.losses import LossVerdict, LostWrites
 from pyredis.lab.checks.tenures import Tenure
 from pyredis.lab.checks.write_checks import PermanentKeysCheck, ReplicaLagCheck
 from pyredis.lab.checks.write_sets import WriteId, numbers
@@ -60,7 +60,7 @@ class LossChecker:
         self._fail = fail
         # By primary and client: the set of missing writes that have been judged already.
         self._judged: dict[tuple[Tenure, str], int] = {}
-        self._first_causes: dict[WriteId, Verdict] = {}
+        self._first_causes: dict[WriteId, LossVerdict] = {}
         self._replica_lag = ReplicaLagCheck(failover_model, fail)
         self._permanent_keys = PermanentKeysCheck(failover_model, fail)
 
@@ -85,7 +85,7 @@ class LossChecker:
                 self._fail(f"{client.name} would read an older ledger on {tenure.node}: {lost}")
                 return
 
-    def _verdict(self, primary: Tenure, client: SimClient, number: int) -> Verdict | None:
+    def _verdict(self, primary: Tenure, client: SimClient, number: int) -> LossVerdict | None:
         verdict = LossAnalysis(self.copies, self._model, client, number).missing_on(primary)
         if verdict is None or not self._model.moves_keys:
             return verdict
@@ -114,7 +114,7 @@ class LossChecker:
         for copy in serving:
             on_all_primaries &= copy.memory.held[client.name]
 
-        verdicts: dict[int, Verdict | None] = {}
+        verdicts: dict[int, LossVerdict | None] = {}
         unavailable: Counter[str] = Counter()
         split = 0
         chosen = self._model.chosen_primaries()
@@ -142,7 +142,7 @@ class LossChecker:
 
     def _classify(
         self, client: SimClient, number: int, lacking: list[DataCopy], *, is_kept: bool
-    ) -> Verdict | None:
+    ) -> LossVerdict | None:
         """Return why these primaries lack a write, or None if the write does not count as lost.
 
         A violation always counts. Next comes the verdict of the primary that the client used last.
@@ -161,9 +161,9 @@ class LossChecker:
         return found
 
 
-def grouped(client: SimClient, verdicts: Mapping[int, Verdict | None]) -> Iterator[LostWrites]:
+def grouped(client: SimClient, verdicts: Mapping[int, LossVerdict | None]) -> Iterator[LostWrites]:
     """Yield a client's lost writes, which are the keys of ``verdicts``, by their verdict."""
-    groups: dict[Verdict, list[int]] = {}
+    groups: dict[LossVerdict, list[int]] = {}
     for number, verdict in verdicts.items():
         if verdict is not None:
             groups.setdefault(verdict, []).append(number)

@@ -52,14 +52,14 @@ LossKind = Cause | Literal["violation", "unknown"]
 """How a loss is reported. On real processes, its cause is unknown."""
 
 
-class Verdict(NamedTuple):
+class LossVerdict(NamedTuple):
     """The explanation of a lost write: its cause (None if it is a bug), and the evidence."""
 
     cause: Cause | None
     why: str
 
     @classmethod
-    def violation(cls, why: str) -> Verdict:
+    def violation(cls, why: str) -> LossVerdict:
         """Return the verdict that no legitimate cause applies."""
         return cls(None, why)
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
     from pyredis.lab.checks.failover_model import ElectionRecord, OperatorCommand
-    from pyredis.lab.checks.losses import Verdict
+    from pyredis.lab.checks.losses import LossVerdict
     from pyredis.lab.checks.write_sets import WriteId, Writes
 
 
@@ -68,7 +68,7 @@ class Deletion(NamedTuple):
     """A running primary has removed a write from its data."""
 
     time_us: int
-    justification: Verdict | None  # an operator's command or an interrupted migration, if any
+    justification: LossVerdict | None  # an operator's command or an interrupted migration, if any
 
 
 class Overwrite(NamedTuple):
@@ -100,9 +100,9 @@ class TenureWrites:
 class Demotion:
     """What happened when a primary became a replica. The record is empty until then."""
 
-    migration_verdicts: dict[str, Verdict | None] = field(default_factory=dict)
+    migration_verdicts: dict[str, LossVerdict | None] = field(default_factory=dict)
     """By client: why its slot may have been separated from its keys at that moment."""
-    handoff_verdicts: dict[WriteId, Verdict] = field(default_factory=dict)
+    handoff_verdicts: dict[WriteId, LossVerdict] = field(default_factory=dict)
     """The writes that it may discard, because an atomic move has taken its last slot."""
     followed: Tenure | None = None
     """The first other tenure whose data the server then had."""

@@ -76,7 +76,7 @@ def show(value: Any) -> str:
     return text if len(text) <= _SHOWN_MAX else text[: _SHOWN_MAX - 3] + "..."
 
 
-class Verdict(NamedTuple):
+class ConsistencyVerdict(NamedTuple):
     """Whether a history has a guarantee, and the operations that show that it has not."""
 
     guarantee: str
@@ -126,7 +126,9 @@ class History:
     """The recorder of a history. Call its methods in the order in which the events happen."""
 
     operations: list[Operation] = field(default_factory=list)  # in the order of their calls
-    verdict: Verdict | None = None  # the one that pictures mark, if not that of linearizability
+    verdict: ConsistencyVerdict | None = (
+        None  # the one that pictures mark, if not that of linearizability
+    )
     events: int = 0
 
     def invoke(

@@ -3,7 +3,7 @@
 from itertools import groupby
 from typing import Final, TypedDict
 
-from pyredis.lab.history.operations import NEVER, History, Operation, Status, Verdict
+from pyredis.lab.history.operations import NEVER, ConsistencyVerdict, History, Operation, Status
 from pyredis.lab.history.verdicts import STEPS, linearizable, monotonic_reads, read_your_writes
 
 _BARS_MAX: Final = 1500
@@ -54,7 +54,7 @@ class Picture(TypedDict):
     verdicts: list[VerdictText]
 
 
-def judge(history: History, steps: int = STEPS) -> list[Verdict]:
+def judge(history: History, steps: int = STEPS) -> list[ConsistencyVerdict]:
     """Return the recorder's own verdict if it has one, and else those on all guarantees."""
     if history.verdict is not None:
         return [history.verdict]
@@ -65,7 +65,7 @@ def judge(history: History, steps: int = STEPS) -> list[Verdict]:
     return verdicts
 
 
-def picture(history: History, verdicts: list[Verdict]) -> Picture:
+def picture(history: History, verdicts: list[ConsistencyVerdict]) -> Picture:
     """Return the picture of a history, with the culprits of the first verdict marked."""
     culprits = set(verdicts[0].culprits)
     shown = _excerpt(history.operations, culprits)

@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from pyredis.lab.history.models import COUNTER, REGISTER, Model, model_of
-from pyredis.lab.history.operations import NEVER, Operation, Verdict
+from pyredis.lab.history.operations import NEVER, ConsistencyVerdict, Operation
 from pyredis.lab.history.search import Budget, Search, TooHardError, conflicts
 
 STEPS: Final = 20_000_000
@@ -29,7 +29,7 @@ STEPS: Final = 20_000_000
 
 def linearizable(
     operations: Iterable[Operation], model: Model | None = None, steps: int = STEPS
-) -> Verdict:
+) -> ConsistencyVerdict:
     """Decide whether a history is linearizable. The culprits are the smallest set without an order.
 
     Each key is checked alone, which is enough (Herlihy and Wing, theorem 1). Its model follows
@@ -39,7 +39,7 @@ def linearizable(
     if model is None and {op.f for op in operations} == set(COUNTER.functions):
         model = COUNTER  # also for a key that is only read, which could be taken for a register
     budget = Budget(steps)
-    verdict = Verdict("linearizable", holds=True)
+    verdict = ConsistencyVerdict("linearizable", holds=True)
     order: list[Operation] = []
     for on_key in _by_key(operations):
         culprits = []
@@ -52,28 +52,30 @@ def linearizable(
         except TooHardError:
             note = " (the search for a smaller set has reached its limit)"
             text = "The search has reached its limit: too many operations overlap, or have no reply"
-            verdict = Verdict("linearizable", holds=None, text=text)
+            verdict = ConsistencyVerdict("linearizable", holds=None, text=text)
         if culprits:
             what = f"these {len(culprits)} operations" if len(culprits) > 1 else "this operation"
             text = f"No order explains {what}, whichever of the others took effect{note}"
             culprits.sort(key=_call)
-            return Verdict("linearizable", holds=False, culprits=tuple(culprits), text=text)
+            return ConsistencyVerdict(
+                "linearizable", holds=False, culprits=tuple(culprits), text=text
+            )
     return verdict._replace(order=tuple(order)) if verdict.holds else verdict
 
 
-def read_your_writes(operations: Iterable[Operation]) -> Verdict:
+def read_your_writes(operations: Iterable[Operation]) -> ConsistencyVerdict:
     """Decide whether no client reads a value older than one that it has written."""
     text = "A client has read a value that is older than its own write"
     return _session_verdict("read-your-writes", operations, ("write", "cas", "add"), text)
 
 
-def monotonic_reads(operations: Iterable[Operation]) -> Verdict:
+def monotonic_reads(operations: Iterable[Operation]) -> ConsistencyVerdict:
     """Decide whether no client reads a value older than one that it has read before."""
     text = "A client has read a value that is older than one that it had read before"
     return _session_verdict("monotonic-reads", operations, ("read",), text)
 
 
-GUARANTEES: Final[dict[str, Callable[[Iterable[Operation]], Verdict]]] = {
+GUARANTEES: Final[dict[str, Callable[[Iterable[Operation]], ConsistencyVerdict]]] = {
     "linearizable": linearizable,
     "read-your-writes": read_your_writes,
     "monotonic-reads": monotonic_reads,
@@ -139,7 +141,7 @@ class _Session:
 
 def _session_verdict(
     guarantee: str, operations: Iterable[Operation], binding: tuple[str, ...], text: str
-) -> Verdict:
+) -> ConsistencyVerdict:
     """Look for a read of an older value than its client knows from a ``binding`` function."""
     for on_key in _by_key(operations):
         sessions: dict[str, _Session] = defaultdict(lambda: _Session(binding))
@@ -152,8 +154,10 @@ def _session_verdict(
             if number != age.op.call:
                 session.learn(age)
             elif witness := session.knows_newer(age):
-                return Verdict(guarantee, holds=False, culprits=(witness, age.op), text=text)
-    return Verdict(guarantee, holds=True)
+                return ConsistencyVerdict(
+                    guarantee, holds=False, culprits=(witness, age.op), text=text
+                )
+    return ConsistencyVerdict(guarantee, holds=True)
 
 
 def _stored(op: Operation) -> Any:

@@ -16,7 +16,7 @@ from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.lab.checks.common import CommonCheckers
 from pyredis.lab.checks.failover_model import OperatorCommand
 from pyredis.lab.checks.loss_checker import VIOLATION, Findings, grouped
-from pyredis.lab.checks.losses import Cause, Verdict, ledgers
+from pyredis.lab.checks.losses import Cause, LossVerdict, ledgers
 from pyredis.lab.checks.write_sets import WriteId, from_ledger, numbers
 from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.connection import ReplyPosition
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 _SHARED_CHECKS: Final = ("equal-data", "wait", "lost-write", "down", "client")
 _CALM_TIMEOUTS: Final = 10  # Split votes and slow clocks can take several.
 _DELAYS_PER_TIMEOUT: Final = 10  # Raft needs messages to be an order of magnitude faster.
-_ERASED: Final = Verdict(Cause.NOT_PERSISTED, "every disk that had it was erased")
-_FORGOTTEN: Final = Verdict(Cause.NOT_PERSISTED, "a disk went back to an earlier copy")
+_ERASED: Final = LossVerdict(Cause.NOT_PERSISTED, "every disk that had it was erased")
+_FORGOTTEN: Final = LossVerdict(Cause.NOT_PERSISTED, "a disk went back to an earlier copy")
 
 
 class _Leader(NamedTuple):
@@ -71,11 +71,11 @@ class _OrderedDeletions:
         """Forget the commands of a batch that has been checked."""
         self._batch.clear()
 
-    def justification(self, ledger: bytes) -> Verdict | None:
+    def justification(self, ledger: bytes) -> LossVerdict | None:
         """Return why this batch may drop writes from a ledger; None if it may not."""
         for command in self._batch:
             if command.empties_database or command.may_delete(ledger):
-                return Verdict(Cause.ORDERED, f"{command.node} received {command.words[0]}")
+                return LossVerdict(Cause.ORDERED, f"{command.node} received {command.words[0]}")
         return None
 
 
@@ -90,7 +90,7 @@ class RaftCheckers(CommonCheckers):
         self._deletions = _OrderedDeletions()
         self._entries: dict[WriteId, Vertex] = {}  # the log entry that contains each write
         self._erased: set[Vertex] = set()  # the entries that were on a disk when it was erased
-        self._justifications: dict[WriteId, Verdict] = {}
+        self._justifications: dict[WriteId, LossVerdict] = {}
         self._begin_group()
         for node in self.members:
             node.on_batch = self._observe
@@ -179,22 +179,22 @@ class RaftCheckers(CommonCheckers):
                     verdicts[number] = self._why_on_no_disk(WriteId(name, number))
         return Findings(list(grouped(client, verdicts)), unavailable, split=0)
 
-    def _why_missing(self, write: WriteId) -> Verdict:
+    def _why_missing(self, write: WriteId) -> LossVerdict:
         """Return why the latest leader lacks an acknowledged write."""
         if write in self._justifications:
             return self._justifications[write]
         if self._entries.get(write) in self._damage.lost:
             return _FORGOTTEN
         term, leader = self._leader
-        return Verdict.violation(f"{leader}, the leader of term {term}, lacks it")
+        return LossVerdict.violation(f"{leader}, the leader of term {term}, lacks it")
 
-    def _why_on_no_disk(self, write: WriteId) -> Verdict:
+    def _why_on_no_disk(self, write: WriteId) -> LossVerdict:
         entry = self._entries.get(write)
         if any(entry in log.forgotten_entries for log in self._damage.logs.values()):
             return _FORGOTTEN
         if entry in self._erased.union(self._entries_without_files()):
             return _ERASED
-        return Verdict.violation("no member has it, and no disk that had it was changed")
+        return LossVerdict.violation("no member has it, and no disk that had it was changed")
 
     def _entries_without_files(self) -> Iterator[Vertex]:
         """Yield the last log of each member that has not started since its disk was erased."""

@@ -8,7 +8,7 @@ from typing import Any
 from pyredis.lab.checks.causes import LossAnalysis
 from pyredis.lab.checks.copies import Copies
 from pyredis.lab.checks.failover_model import ElectionRecord
-from pyredis.lab.checks.losses import Cause, Verdict
+from pyredis.lab.checks.losses import Cause, LossVerdict
 from pyredis.lab.checks.tenures import PeerSnapshot, Start, StartKind, Tenure, TenureWrites
 from pyredis.lab.checks.write_sets import Writes
 from tests.lab.checks.stubs import S, ScriptedModel, StubRun, command
@@ -22,7 +22,7 @@ HAS = {"w": 0b01000}  # a set of writes with number 3
 LACKS = {"w": 0b10111}  # and one without it
 REQUEST = command("b", 9 * S, "REQUEST")
 ORDERED = "ordered: b received REQUEST at 9.000 s"
-SEPARATION = Verdict(Cause.INTERRUPTED_MOVE, "separated")
+SEPARATION = LossVerdict(Cause.INTERRUPTED_MOVE, "separated")
 SEPARATED = "interrupted-move: separated"
 
 
@@ -41,7 +41,7 @@ def peer(held: Writes = HAS, electable: Writes = LACKS, **fields: Any) -> PeerSn
     return failed._replace(**fields)
 
 
-def show(verdict: Verdict | None) -> str | None:
+def show(verdict: LossVerdict | None) -> str | None:
     if verdict is None:
         return None
     return f"{verdict.cause.value if verdict.cause else 'violation'}: {verdict.why}"

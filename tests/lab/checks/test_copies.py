@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import pytest
 
 from pyredis.lab.checks.failover_model import ElectionRecord
-from pyredis.lab.checks.losses import Cause, Verdict
+from pyredis.lab.checks.losses import Cause, LossVerdict
 from pyredis.lab.checks.tenures import Deletion, Overwrite, StartKind, Tenure
 from pyredis.lab.checks.write_sets import numbers
 from tests.lab.checks.stubs import NOW, S, StubDataNode, command
@@ -15,7 +15,7 @@ BOOT = StartKind.BOOT
 RESTART = StartKind.RESTART
 PROMOTION = StartKind.PROMOTION
 REELECTION = StartKind.REELECTION
-SEPARATION = Verdict(Cause.INTERRUPTED_MOVE, "separated")
+SEPARATION = LossVerdict(Cause.INTERRUPTED_MOVE, "separated")
 
 
 @pytest.fixture
@@ -129,8 +129,8 @@ def test_a_deleted_write_can_come_back(run: TrackedGroup) -> None:
     assert run.first.writes.ever_held == {"w": 0b11}
 
 
-def ordered(line: str) -> Verdict:
-    return Verdict(Cause.ORDERED, f"a received {line} at 100.000 s")
+def ordered(line: str) -> LossVerdict:
+    return LossVerdict(Cause.ORDERED, f"a received {line} at 100.000 s")
 
 
 def run_batch(run: TrackedGroup, node: StubDataNode, line: str) -> None:

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 import pytest
 
 from pyredis.lab.checks.loss_checker import LossChecker
-from pyredis.lab.checks.losses import Cause, LostWrites, Verdict, bitmap, ledgers
+from pyredis.lab.checks.losses import Cause, LossVerdict, LostWrites, bitmap, ledgers
 from tests.lab.checks.stubs import NOW, S, ScriptedModel, StubDataNode, StubRun, command
 
-SEPARATION = Verdict(Cause.INTERRUPTED_MOVE, "separated")
+SEPARATION = LossVerdict(Cause.INTERRUPTED_MOVE, "separated")
 
 
 class CheckedGroup(StubRun):

@@ -18,7 +18,7 @@ from pyredis.course.exercises.clients.targeted_faults import Shape
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.load import NEVER_US
-from pyredis.lab.history.operations import History, Operation, Verdict
+from pyredis.lab.history.operations import ConsistencyVerdict, History, Operation
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -158,5 +158,5 @@ class Session:
         shown = finding or Finding("the rules of the exercise", "")
         culprits = tuple(self.operations[call] for call in shown.calls)
         holds = finding is None
-        self.history.verdict = Verdict(shown.rule, holds, culprits, shown.text)
+        self.history.verdict = ConsistencyVerdict(shown.rule, holds, culprits, shown.text)
         self._on_end()

@@ -20,7 +20,7 @@ from itertools import permutations
 from typing import TYPE_CHECKING, Final
 
 from pyredis.cluster.model import events, slots
-from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.losses import Cause, LossVerdict, seconds
 from pyredis.lab.cluster.moves.handoffs import SlotHandoffs
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.world.world import US_PER_MS
@@ -43,7 +43,9 @@ class ClientSlot:
         self._nodes = nodes
         self._world = world
         self._handoffs = SlotHandoffs(self._slot, nodes)
-        self.separation: Verdict | None = None  # why the slot may now be separated from its keys
+        self.separation: LossVerdict | None = (
+            None  # why the slot may now be separated from its keys
+        )
         self._was_ever_separated = False
         self._open_at_exit: set[str] = set()  # the nodes whose process ended with the slot open
         self._promoted_us: dict[str, int] = {}  # the time of each node's last promotion
@@ -63,7 +65,7 @@ class ClientSlot:
 
     # Removed writes
 
-    def removal_verdict(self, primary: SimClusterNode, *, is_sent: bool) -> Verdict | None:
+    def removal_verdict(self, primary: SimClusterNode, *, is_sent: bool) -> LossVerdict | None:
         """Return what justifies that a primary has just deleted or replaced the ledger, or None.
 
         ``is_sent`` says whether another shard has received all writes that were removed.
@@ -72,7 +74,7 @@ class ClientSlot:
             return self.separation
         if self._has_lost_import(primary):
             why = f"a late claim took slot {self._slot} back from {primary.name}"
-            return Verdict(Cause.INTERRUPTED_MOVE, f"{why}, which had imported it")
+            return LossVerdict(Cause.INTERRUPTED_MOVE, f"{why}, which had imported it")
         is_migrated = is_sent and self._is_open_on(primary)
         if self._is_owned_by(primary) and not is_migrated:
             return None  # An owner deletes a key only after MIGRATE has sent it.
@@ -84,7 +86,7 @@ class ClientSlot:
         """Return which writes a primary may discard, if it has lost the slot after a handoff."""
         return None if self._is_owned_by(primary) else self._handoffs.loss_of(primary, shard)
 
-    def _judge_successor(self, node: SimClusterNode) -> Verdict | None:
+    def _judge_successor(self, node: SimClusterNode) -> LossVerdict | None:
         """Return a verdict if a node has just been promoted with keys of another shard's slot.
 
         With ``open-slots`` it deletes them at once, before ``on_new_primary`` can see them.
@@ -96,12 +98,14 @@ class ClientSlot:
             return self._interruption(node, "was promoted")
         return None
 
-    def _judge_target(self, source: SimClusterNode) -> Verdict | None:
+    def _judge_target(self, source: SimClusterNode) -> LossVerdict | None:
         """Return a verdict if MIGRATE has just sent the ledger to one of two rival primaries."""
         for target, rival in permutations(self._primaries(), 2):
             if self._has_ledger(target) and _shard(target) == _shard(rival) != _shard(source):
                 why = f"{source.name} moved them to {target.name}"
-                return Verdict(Cause.TWO_PRIMARIES, f"{why}, while {rival.name} was a primary too")
+                return LossVerdict(
+                    Cause.TWO_PRIMARIES, f"{why}, while {rival.name} was a primary too"
+                )
         return None
 
     def _has_lost_import(self, node: SimClusterNode) -> bool:
@@ -138,10 +142,10 @@ class ClientSlot:
             return False
         return not any(slots.contains(each.set_slots, self._slot) for each in self._nodes.values())
 
-    def _interruption(self, node: SimClusterNode, how: str) -> Verdict:
+    def _interruption(self, node: SimClusterNode, how: str) -> LossVerdict:
         now = seconds(self._world.now_us)
         why = f"{node.name} {how} at {now}, during the migration of slot {self._slot}"
-        return Verdict(Cause.INTERRUPTED_MOVE, why)
+        return LossVerdict(Cause.INTERRUPTED_MOVE, why)
 
     def on_command(self, command: OperatorCommand) -> None:
         """Begin a separation if an operator has assigned the slot without moving its keys."""
@@ -151,7 +155,7 @@ class ClientSlot:
         is_assigned = _may_assign(command, self._slot) and self._is_owned_by(node)
         if is_assigned and self._is_ledger_stranded(node):
             why = f"{command}, while another node had keys of slot {self._slot}"
-            self._begin_separation(Verdict(Cause.ORDERED, why))
+            self._begin_separation(LossVerdict(Cause.ORDERED, why))
 
     def _is_ledger_stranded(self, owner: SimClusterNode) -> bool:
         """Return whether another shard than that of the slot's owner has the ledger.
@@ -167,7 +171,7 @@ class ClientSlot:
             return any(self._is_owned_by(each) for each in holders)
         return bool(holders)
 
-    def _begin_separation(self, verdict: Verdict) -> None:
+    def _begin_separation(self, verdict: LossVerdict) -> None:
         """Tolerate lost writes until the slot has settled. The first reason is the one reported."""
         if self.separation is None:
             self.separation = verdict

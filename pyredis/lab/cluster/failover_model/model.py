@@ -17,7 +17,7 @@ from pyredis.lab.cluster.failover_model.migrations import ClientSlot
 from pyredis.lab.cluster.process import SimClusterNode
 
 if TYPE_CHECKING:
-    from pyredis.lab.checks.losses import Verdict
+    from pyredis.lab.checks.losses import LossVerdict
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import SimDataNode
     from pyredis.lab.run.simulation import Simulation
@@ -51,13 +51,13 @@ class ClusterFailoverModel(FailoverModel):
         """Return whether a client's slot is not moving, and was never separated from its keys."""
         return self._slot(client).has_keys_on_one_node()
 
-    def migration_verdict(self, client: SimClient) -> Verdict | None:
+    def migration_verdict(self, client: SimClient) -> LossVerdict | None:
         """Return why a client's keys may be on a node that does not own their slot, or None."""
         return self._slot(client).separation
 
     def removal_verdict(
         self, client: SimClient, primary: SimDataNode, *, is_sent: bool
-    ) -> Verdict | None:
+    ) -> LossVerdict | None:
         """Return why a migration may have made a primary remove writes of a client, or None."""
         return self._slot(client).removal_verdict(self._nodes[primary.name], is_sent=is_sent)
 

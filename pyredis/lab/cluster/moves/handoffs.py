@@ -29,7 +29,7 @@ from pyredis.cluster.migration.outcomes import (
 )
 from pyredis.cluster.model import events, slots
 from pyredis.lab.checks.failover_model import HandoffLoss
-from pyredis.lab.checks.losses import Cause, Verdict, seconds
+from pyredis.lab.checks.losses import Cause, LossVerdict, seconds
 from pyredis.lab.world.world import US_PER_MS
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ class SlotHandoffs:
             return None
         resumed_us, how = resumption
         why = f"{how} at {seconds(resumed_us)}, unaware that {self._describe_claim(handoff)}"
-        return HandoffLoss(resumed_us, Verdict(Cause.LATE_CLAIM, why))
+        return HandoffLoss(resumed_us, LossVerdict(Cause.LATE_CLAIM, why))
 
     def _overruled_claim(self, handoff: _Handoff, loser: SimClusterNode) -> HandoffLoss | None:
         winner = loser.cluster.table.owners[self._slot]
@@ -91,7 +91,7 @@ class SlotHandoffs:
             return None  # The slot has returned in a move of its own.
         why = f"{self._describe_claim(handoff)}, but {handoff.source.name}'s shard outbid that"
         # The imported writes have arrived at the very time of the claim.
-        return HandoffLoss(handoff.claimed_us + 1, Verdict(Cause.OVERRULED_CLAIM, why))
+        return HandoffLoss(handoff.claimed_us + 1, LossVerdict(Cause.OVERRULED_CLAIM, why))
 
     def _was_moved_by_keys(self, since_us: int) -> bool:
         return any(

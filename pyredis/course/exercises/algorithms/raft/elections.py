@@ -10,8 +10,8 @@ from pyredis.course.exercises.algorithms.raft.rule import (
     HOLDS,
     UNTESTED,
     Critical,
+    RuleVerdict,
     Topic,
-    Verdict,
     holds_if,
     rule,
 )
@@ -57,7 +57,7 @@ def _earlier_vote(request: RequestVote, step: Step) -> str | None:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, All Servers; 5.1")
-def later_term(step: Step, evidence: Evidence) -> Verdict:
+def later_term(step: Step, evidence: Evidence) -> RuleVerdict:
     """A member that sees a later term in any request or reply enters that term as a follower.
     Otherwise, its term changes only when it starts an election.
     """
@@ -80,7 +80,7 @@ def later_term(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, step 1 of both receivers; 5.1")
-def earlier_term(step: Step, evidence: Evidence) -> Verdict:
+def earlier_term(step: Step, evidence: Evidence) -> RuleVerdict:
     """A request of an earlier term is refused. Each reply has the member's current term."""
     if step.request is None or step.reply is None:
         return UNTESTED
@@ -94,7 +94,7 @@ def earlier_term(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.LATE_MESSAGES, "5.1")
-def late_reply(step: Step, evidence: Evidence) -> Verdict:
+def late_reply(step: Step, evidence: Evidence) -> RuleVerdict:
     """A reply to a request of an earlier term counts as neither a vote nor an acknowledgment."""
     response = step.response
     if not response or not step.keeps_term or response.request.term == step.before.current_term:
@@ -111,7 +111,7 @@ def late_reply(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, State and RequestVote; 5.2")
-def one_vote(step: Step, evidence: Evidence) -> Verdict:
+def one_vote(step: Step, evidence: Evidence) -> RuleVerdict:
     """A member votes for at most one candidate in a term. ``voted_for`` names that candidate until
     the term ends, and is None in a new term.
     """
@@ -139,7 +139,7 @@ def one_vote(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, RequestVote, step 2; 5.4.1")
-def election_restriction(step: Step, evidence: Evidence) -> Verdict:
+def election_restriction(step: Step, evidence: Evidence) -> RuleVerdict:
     """A candidate whose log is less up to date gets no vote. The log with the later last term
     is more up to date. If the last terms are equal, the longer log is.
     """
@@ -154,7 +154,7 @@ def election_restriction(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, RequestVote, step 2; 5.4.1")
-def grant_vote(step: Step, evidence: Evidence) -> Verdict:
+def grant_vote(step: Step, evidence: Evidence) -> RuleVerdict:
     """A candidate whose log is at least as up to date gets the member's vote, unless the member
     has voted for another candidate in that term.
     """
@@ -179,7 +179,7 @@ def grant_vote(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Candidates; 5.2")
-def start_election(step: Step, evidence: Evidence) -> Verdict:
+def start_election(step: Step, evidence: Evidence) -> RuleVerdict:
     """At an election timeout, a member becomes a candidate in the next term, votes for itself, and
     asks each peer for its vote.
     """
@@ -205,7 +205,7 @@ def start_election(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, RequestVote, Arguments")
-def vote_request(step: Step, evidence: Evidence) -> Verdict:
+def vote_request(step: Step, evidence: Evidence) -> RuleVerdict:
     """Only a candidate sends RequestVote, with its term, its ID and the end of its log."""
     requests = [send.request for send in step.sends if isinstance(send.request, RequestVote)]
     for request in requests:
@@ -229,7 +229,7 @@ def _claims_too_much(sent: RequestVote, true: RequestVote) -> bool:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Candidates; 5.2")
-def win_election(step: Step, evidence: Evidence) -> Verdict:
+def win_election(step: Step, evidence: Evidence) -> RuleVerdict:
     """A candidate becomes the leader exactly when a majority of different members, including
     itself, has granted its requests of the current term.
     """
@@ -249,7 +249,7 @@ def _tally(step: Step) -> str:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Candidates; Figure 4")
-def step_down(step: Step, evidence: Evidence) -> Verdict:
+def step_down(step: Step, evidence: Evidence) -> RuleVerdict:
     """Within a term, a member becomes a follower when the leader of that term sends AppendEntries,
     or the driver calls ``become_follower``. No other message takes its role away.
     """
@@ -274,7 +274,7 @@ def _has_lost(step: Step, evidence: Evidence) -> bool:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, AppendEntries, leaderId; 8")
-def known_leader(step: Step, evidence: Evidence) -> Verdict:
+def known_leader(step: Step, evidence: Evidence) -> RuleVerdict:
     """``leader_id`` names the leader of the current term, also on that leader. It is None until
     the member has heard from a leader in this term, and after ``become_follower``.
     """
@@ -293,7 +293,7 @@ def known_leader(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Leaders; 5.2")
-def heartbeats(step: Step, evidence: Evidence) -> Verdict:
+def heartbeats(step: Step, evidence: Evidence) -> RuleVerdict:
     """A leader sends AppendEntries to each peer as soon as it is elected, and at each heartbeat
     timeout. It may skip a peer that it has sent a request to within half an election timeout.
     """
@@ -308,7 +308,7 @@ def heartbeats(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, AppendEntries, Arguments")
-def append_request(step: Step, evidence: Evidence) -> Verdict:
+def append_request(step: Step, evidence: Evidence) -> RuleVerdict:
     """Only a leader sends AppendEntries. The request has the leader's term and ID, the index and
     term of an entry in the leader's log, and entries that follow that entry. Its
     ``leader_commit`` is at most the leader's commit index.
@@ -360,7 +360,7 @@ def _reason_to_reset(step: Step) -> str:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Followers and Candidates; 5.2")
-def reset_timer(step: Step, evidence: Evidence) -> Verdict:
+def reset_timer(step: Step, evidence: Evidence) -> RuleVerdict:
     """The deadline is set to one to two election timeouts from now when a member starts an
     election, grants a vote, gets AppendEntries from the current leader (even if the logs do not
     match), or stops leading.
@@ -390,7 +390,7 @@ def reset_timer(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "Figure 2, Followers; 5.2")
-def keep_timer(step: Step, evidence: Evidence) -> Verdict:
+def keep_timer(step: Step, evidence: Evidence) -> RuleVerdict:
     """No other message moves the deadline of a member that keeps its role: not a refused
     candidate, not a former leader, and not a later term by itself. Otherwise a member that cannot
     win could keep all others from trying.
@@ -406,7 +406,7 @@ def keep_timer(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.ELECTIONS, "5.2")
-def random_timeout(step: Step, evidence: Evidence) -> Verdict:
+def random_timeout(step: Step, evidence: Evidence) -> RuleVerdict:
     """Timeouts are random, also on a follower. A member draws a new timeout at least for each
     election that it starts, from enough distinct values to resolve split votes.
     """

@@ -10,8 +10,8 @@ from pyredis.course.exercises.algorithms.raft.rule import (
     HOLDS,
     UNTESTED,
     Critical,
+    RuleVerdict,
     Topic,
-    Verdict,
     holds_if,
     rule,
 )
@@ -23,7 +23,7 @@ from pyredis.raft.rules import Role
 
 
 @rule(Topic.REPLICATION, "Figure 2, AppendEntries, step 2; 5.3")
-def consistency_check(step: Step, evidence: Evidence) -> Verdict:
+def consistency_check(step: Step, evidence: Evidence) -> RuleVerdict:
     """AppendEntries of the current leader, with or without entries, succeeds exactly if the log
     has an entry at ``prev_log_index`` with the term ``prev_log_term``.
     """
@@ -48,7 +48,7 @@ def _first_missing_index(request: AppendEntries, step: Step) -> int | None:
 
 
 @rule(Topic.REPLICATION, "Figure 2, AppendEntries, steps 3 and 4; 5.3")
-def store_entries(step: Step, evidence: Evidence) -> Verdict:
+def store_entries(step: Step, evidence: Evidence) -> RuleVerdict:
     """A follower deletes an entry that conflicts with a new one (same index, other term) and all
     that follow it. It then appends the entries that it lacks.
     """
@@ -65,7 +65,7 @@ def store_entries(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, AppendEntries, step 3; Figure 3")
-def keep_entries(step: Step, evidence: Evidence) -> Verdict:
+def keep_entries(step: Step, evidence: Evidence) -> RuleVerdict:
     """Only new entries of the leader, or ``on_command``, change a log. A request whose entries the
     follower already has deletes nothing, since it may be older than the entries after them. A
     leader may also begin its term with ``Entry(term, b"")`` (section 8).
@@ -96,7 +96,7 @@ def keep_entries(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, State, commitIndex")
-def commit_grows(step: Step, evidence: Evidence) -> Verdict:
+def commit_grows(step: Step, evidence: Evidence) -> RuleVerdict:
     """``commit_index`` never decreases. Beware of step 5 of AppendEntries: taken literally, its
     minimum lowers the index if a request ends before the entries that are committed.
     """
@@ -107,7 +107,7 @@ def commit_grows(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, AppendEntries, step 5")
-def follower_commit(step: Step, evidence: Evidence) -> Verdict:
+def follower_commit(step: Step, evidence: Evidence) -> RuleVerdict:
     """After a success, a follower commits up to ``leader_commit``, but only as far as its log is
     known to match the leader's: up to ``prev_log_index + len(entries)``.
     """
@@ -138,7 +138,7 @@ def follower_commit(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, Leaders; 5.3")
-def append_command(step: Step, evidence: Evidence) -> Verdict:
+def append_command(step: Step, evidence: Evidence) -> RuleVerdict:
     """A leader appends each command to its log as one entry of its term, whatever its bytes are."""
     if step.call.method != "on_command":
         return UNTESTED
@@ -152,7 +152,7 @@ def append_command(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, State on leaders")
-def new_leader(step: Step, evidence: Evidence) -> Verdict:
+def new_leader(step: Step, evidence: Evidence) -> RuleVerdict:
     """After each election, ``match_index`` is 0 for each peer, and ``next_index`` follows the
     leader's last entry, so its first requests name that entry.
     """
@@ -172,7 +172,7 @@ def new_leader(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.REPLICATION, "Figure 2, Leaders; 5.3")
-def record_match(step: Step, evidence: Evidence) -> Verdict:
+def record_match(step: Step, evidence: Evidence) -> RuleVerdict:
     """A success raises the peer's ``match_index`` to ``prev_log_index + len(entries)`` of the
     request that it answers, if that is of the current term. Nothing else raises it.
     """
@@ -197,7 +197,7 @@ def record_match(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.LATE_MESSAGES, "Figure 2, State, matchIndex")
-def match_grows(step: Step, evidence: Evidence) -> Verdict:
+def match_grows(step: Step, evidence: Evidence) -> RuleVerdict:
     """``match_index`` never decreases within a term, in whatever order the replies arrive."""
     if not step.stays_leader:
         return UNTESTED
@@ -221,7 +221,7 @@ def _majority_index(step: Step) -> int:
 
 
 @rule(Topic.REPLICATION, "Figure 2, Leaders, the last rule; 5.3")
-def leader_commit(step: Step, evidence: Evidence) -> Verdict:
+def leader_commit(step: Step, evidence: Evidence) -> RuleVerdict:
     """A leader commits an entry of its term once a majority, including itself, has stored it: never
     earlier, and at the latest at the next heartbeat timeout.
     """
@@ -242,7 +242,7 @@ def leader_commit(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.LATE_MESSAGES, "Figure 8; 5.4.2")
-def own_term(step: Step, evidence: Evidence) -> Verdict:
+def own_term(step: Step, evidence: Evidence) -> RuleVerdict:
     """A majority of copies does not commit an entry of an earlier term. Such an entry is committed
     together with a later one of the leader's own term.
     """
@@ -275,7 +275,7 @@ def _reason_to_save(step: Step) -> str:
 
 
 @rule(Topic.PERSISTENCE, "Figure 2, Persistent state")
-def save_term(step: Step, evidence: Evidence) -> Verdict:
+def save_term(step: Step, evidence: Evidence) -> RuleVerdict:
     """A call that replies, sends or saves ends with ``current_term`` saved."""
     action, term = _reason_to_save(step), step.after.current_term
     if action and step.disk.current_term != term:
@@ -286,7 +286,7 @@ def save_term(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.PERSISTENCE, "Figure 2, Persistent state")
-def save_vote(step: Step, evidence: Evidence) -> Verdict:
+def save_vote(step: Step, evidence: Evidence) -> RuleVerdict:
     """A call that replies, sends or saves ends with ``voted_for`` saved."""
     action, vote = _reason_to_save(step), step.after.voted_for
     if action and step.disk.voted_for != vote:
@@ -297,7 +297,7 @@ def save_vote(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.PERSISTENCE, "Figure 2, Persistent state")
-def save_log(step: Step, evidence: Evidence) -> Verdict:
+def save_log(step: Step, evidence: Evidence) -> RuleVerdict:
     """A call that replies, sends or saves ends with the log saved."""
     action = _reason_to_save(step)
     if action and step.disk.log != step.log:
@@ -309,7 +309,7 @@ def save_log(step: Step, evidence: Evidence) -> Verdict:
 
 
 @rule(Topic.PERSISTENCE, "Figure 2, State; Figure 4")
-def restart(step: Step, evidence: Evidence) -> Verdict:
+def restart(step: Step, evidence: Evidence) -> RuleVerdict:
     """A member starts as a follower, with the term, the vote and the log that it has saved."""
     if not step.is_first:
         return UNTESTED

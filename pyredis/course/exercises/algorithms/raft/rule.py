@@ -50,10 +50,10 @@ class Critical(NamedTuple):
     reason: str
 
 
-Verdict = Passed | Critical | str
+RuleVerdict = Passed | Critical | str
 """A string says how the rule is broken. It continues a sentence after the member's name."""
 
-CheckFunction = Callable[[Step, Evidence], Verdict]
+CheckFunction = Callable[[Step, Evidence], RuleVerdict]
 
 
 class Check(NamedTuple):
