@@ -1,4 +1,4 @@
-"""A workload whose history shows any lost write, stale read or dirty read, and its checker.
+"""A workload whose client history shows any lost write, stale read or dirty read, and its checker.
 
 The simulator (``tests/raft/simulation/``) and ``compat.nemesis`` use it. An *object* is three
 keys and a list, which transactions and scripts change together:
@@ -19,7 +19,7 @@ from random import Random
 from typing import Any, Final, NamedTuple
 
 from pyredis.lab.history.models import IMPOSSIBLE, Model
-from pyredis.lab.history.operations import History, Operation
+from pyredis.lab.history.operations import ClientHistory, Operation
 from pyredis.lab.history.verdicts import linearizable
 from pyredis.protocol.client.replies import Failure, Reply
 
@@ -74,7 +74,7 @@ class Workload:
 
     def __init__(self, rng: Random, padding_bytes: int = 0) -> None:
         """``padding_bytes`` is the size of an extra value that each ``write`` stores."""
-        self.history = History()
+        self.client_history = ClientHistory()
         self.defects: list[str] = []
         self._rng = rng
         self._padding = "x" * padding_bytes
@@ -94,7 +94,7 @@ class Workload:
         function = "read" if only_reads else function
         key = key or f"o{number // _OPERATIONS_PER_OBJECT}"
         value = number if function in ("write", "push") else None
-        operation = self.history.invoke(client, function, value, time_us=time_us, key=key)
+        operation = self.client_history.invoke(client, function, value, time_us=time_us, key=key)
         a, b, count, queue = (f"{key}:{name}" for name in ("a", "b", "count", "queue"))
         if function == "count":
             self._counts[str(number)] = operation
@@ -113,7 +113,7 @@ class Workload:
         if isinstance(reply, Failure):
             if operation.status == "ok":
                 self.defects.append(f"{operation} was refused, but a subscriber has heard of it")
-            self.history.refuse(operation, reply, time_us=time_us, node=node)
+            self.client_history.refuse(operation, reply, time_us=time_us, node=node)
             return False
         if operation.f == "read":
             result: object = (*map(_number, reply[0]), tuple(map(int, reply[1])))
@@ -126,7 +126,7 @@ class Workload:
 
     def _succeed(self, operation: Operation, result: object, time_us: int, node: str) -> None:
         if operation.status == "info":
-            self.history.ok(operation, result, time_us=time_us, node=node)
+            self.client_history.ok(operation, result, time_us=time_us, node=node)
         elif operation.result != result:
             self.defects.append(f"{operation}, but {node} has also said {result}")
 
@@ -143,11 +143,11 @@ class Workload:
 
     def keys(self) -> list[str]:
         """Return the names of all objects so far."""
-        return list(dict.fromkeys(operation.key for operation in self.history.operations))
+        return list(dict.fromkeys(operation.key for operation in self.client_history.operations))
 
     def problems(self) -> Iterator[str]:
-        """Yield what is wrong with the history. A verdict that is not reached counts too."""
+        """Yield what is wrong with the client history. A verdict that is not reached counts too."""
         yield from self.defects
-        verdict = linearizable(self.history.operations, Model(_State(), _step))
+        verdict = linearizable(self.client_history.operations, Model(_State(), _step))
         if not verdict.holds:
             yield "\n".join(verdict.lines())

@@ -153,7 +153,7 @@ def make_plans(options: argparse.Namespace) -> list[Plan]:
             *(kind, side, seed, options.seconds),
             sorted(options.faults or FAULTS[kind]),
             *(options.timeout, "none" if side == "redis" else options.extensions),
-            checks_history=options.history and kind == "sentinel",
+            checks_linearizability=options.history and kind == "sentinel",
             uses_modules=options.modules,
         )
         for kind, seed, side in itertools.product(options.kind, options.seeds, options.side)

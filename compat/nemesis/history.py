@@ -18,7 +18,7 @@ _PAUSE_S = 0.05
 _PATIENCE_S = 5
 
 
-class Historians:
+class RecordingClients:
     """The threads of these clients, and their shared history. They start at once."""
 
     def __init__(self, deployment: Deployment, seed: int) -> None:
@@ -83,7 +83,7 @@ class Historians:
             return "" if is_read else "a last read was refused"
 
         unread = eventually(read_all, 15)
-        operations = self._workload.history.operations
+        operations = self._workload.client_history.operations
         answered = sum(each.status == "ok" for each in operations)
         deployment.notes.append(f"history: {answered} of {len(operations)} operations answered")
         return [*filter(None, [unread]), *list(self._workload.problems())[-3:]]

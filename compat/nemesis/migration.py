@@ -21,7 +21,7 @@ _PATIENCE_S = 20  # for the migration to end, once the faults are over
 class _Position(NamedTuple):
     """How far a server is in a replication history."""
 
-    history: str
+    replid: str
     offset: int
 
 
@@ -72,7 +72,7 @@ class Migration:
             return False
         others = (_position(each, "slave") for each in self._servers if each is not self._target)
         return any(
-            each and each.history == needed.history and each.offset >= needed.offset
+            each and each.replid == needed.replid and each.offset >= needed.offset
             for each in others
         )
 

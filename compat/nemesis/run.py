@@ -22,7 +22,7 @@ from compat.nemesis import workload
 from compat.nemesis.cluster import ClusterDeployment
 from compat.nemesis.deployment import TAGS, Deployment, eventually
 from compat.nemesis.faults import FAULTS, Episode, schedule
-from compat.nemesis.history import Historians
+from compat.nemesis.history import RecordingClients
 from compat.nemesis.raft import RaftDeployment
 from compat.nemesis.result import OUTSIDE, Period, Result, judge, missing
 from compat.nemesis.sentinel import CoordinatedDeployment, SentinelDeployment
@@ -52,7 +52,7 @@ class Plan:
     faults: list[str]
     timeout_ms: int  # down-after-milliseconds, cluster-node-timeout or raft-election-timeout
     extensions: str
-    checks_history: bool = False  # even if the deployment does not promise to pass
+    checks_linearizability: bool = False  # even if the deployment does not promise to pass
     uses_modules: bool = False  # the clients also write JSON and time series
 
     @property
@@ -103,8 +103,8 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
     writers = list(_writers(deployment, keys, plan.seed))
     for writer in writers:
         writer.start()
-    checks_history = plan.checks_history or deployment.is_linearizable
-    historians = Historians(deployment, plan.seed) if checks_history else None
+    checks_linearizability = plan.checks_linearizability or deployment.is_linearizable
+    recording_clients = RecordingClients(deployment, plan.seed) if checks_linearizability else None
     time.sleep(2)
     episodes = schedule(plan.faults, plan.seed, plan.seconds, plan.timeout_ms / 1000)
     periods = [_inflict(deployment, plan, episode) for episode in episodes]
@@ -115,7 +115,7 @@ def _test(deployment: Deployment, plan: Plan, logs: Path) -> Result:
         writer.is_stopping = True
     for writer in writers:
         writer.join()
-    defects = historians.finish() if historians else []
+    defects = recording_clients.finish() if recording_clients else []
     disorder = disorder or eventually(deployment.disorder, 15)
     unrepaired = deployment.repair()
     disorder = disorder or unrepaired or eventually(lambda: _difference(deployment, keys), 15)

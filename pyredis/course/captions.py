@@ -54,7 +54,7 @@ PAGE_PARTS: Final = (
     "partition",
     "slots",
     "history",
-    "calls",  # the history without the checker's verdict
+    "calls",  # the client history without the checker's verdict
     "timeline",
     "messages",
     "inspector",

@@ -213,7 +213,7 @@ def _is_during(outage: Outage, time_us: int) -> bool:
 
 
 def _operations(story: Story, time_us: int) -> list[Bar]:
-    """Return the operations of the history that have been called by a time."""
+    """Return the operations of the client history that have been called by a time."""
     bars = story["history"]["bars"] if "history" in story else []
     return [bar for bar in bars if (bar["call_time"] or 0) <= time_us]
 

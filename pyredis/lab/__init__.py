@@ -9,7 +9,7 @@ enforces. Read them in this order:
     measures.py     the names of counters, durations and the phases of an outage
     quantities.py   numbers, times and sizes as people type them
     glossary.py     the definitions of glossary.md, and how an author marks a term
-    history/        histories, their models and files, and the checker of linearizability
+    history/        client histories, their models and files, and the checker of linearizability
     clients/        clients, their ledgers and their workload
     scenario/       the language: model, parser, actions, conditions, random faults
     checks/         invariants, the timeline of faults, and the causes of lost writes

@@ -11,7 +11,7 @@ A pyredis process can run with a *probe*, which reports its decisions. In ``pyre
 also partition the network, which works on every system:
 
     probes/        the probes, and the hub that collects their reports
-    recorder.py    turns reports into a story, with client_history.py and last_failover.py
+    recorder.py    turns reports into a story, with client_results.py and last_failover.py
 
 A scenario puts each server behind a *proxy* instead, which works for Redis too, but needs Linux:
 

@@ -16,7 +16,7 @@ from pyredis.lab.story.queries import length_us
 from pyredis.lab.story.summary import summarize
 from pyredis.lab.wording import counted
 from pyredis.lab.world.world import US_PER_MS
-from pyredis.testbed.client_history import ClientHistory
+from pyredis.testbed.client_results import ClientResults
 from pyredis.testbed.last_failover import describe_last_failover
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ class LiveRecorder(StoryBuilder):
         super().__init__(EventLog(lambda: self.now_us), kind)
         self.now_us = 0
         self.events = self._journal.events
-        self.clients: dict[str, ClientHistory] = {}
+        self.clients: dict[str, ClientResults] = {}
         self._title = title
         self._nodes = list(nodes)
         self._samples_max = _SAMPLES_MAX
@@ -160,7 +160,7 @@ class LiveRecorder(StoryBuilder):
 
     def _on_load(self, name: str, load: Load | None) -> None:
         if load is not None:
-            self.clients.setdefault(name, ClientHistory(load)).start(load, self.now_us)
+            self.clients.setdefault(name, ClientResults(load)).start(load, self.now_us)
         elif name in self.clients:
             self._end_outage(self.clients[name])
             self.clients[name].stop()
@@ -176,23 +176,23 @@ class LiveRecorder(StoryBuilder):
             text = f"{server} replied to {client}: {error}"
             self._journal.add("message", server, text, cause=None, major=True, **keys)
 
-    def _on_ack(self, client: ClientHistory, number: int, server: str) -> None:
+    def _on_ack(self, client: ClientResults, number: int, server: str) -> None:
         self._end_outage(client, server)
         client.add_write(number, server, self.now_us)
         self._update_state(client.load.name, {"server": server})
 
-    def _on_lost(self, client: ClientHistory, numbers: list[int], server: str) -> None:
+    def _on_lost(self, client: ClientResults, numbers: list[int], server: str) -> None:
         if new := len(set(numbers) - client.lost.keys()):
             name = client.load.name
             text = f"{name} found that {server} lacks {counted(new, 'acknowledged write')}"
             self._journal.add("loss", name, text, major=True)
         client.set_lost(numbers, server)
 
-    def _end_outage(self, client: ClientHistory, next_server: str = "") -> None:
+    def _end_outage(self, client: ClientResults, next_server: str = "") -> None:
         if outage := self._current_outage(client, next_server):
             client.outages.append(outage)
 
-    def _current_outage(self, client: ClientHistory, next_server: str = "") -> Outage | None:
+    def _current_outage(self, client: ClientResults, next_server: str = "") -> Outage | None:
         gap = client.gap(self.now_us, next_server)
         return None if gap is None else describe_outage(client.load, gap, self._story())
 

@@ -131,7 +131,7 @@ class RealRun(Servers):
         self._setup = setup
         self._trace = trace
         self._outcome = Outcome(seed, scenario)
-        self.history = self._outcome.history
+        self.client_history = self._outcome.client_history
         self._operator = Operator(self, self._on_failure, run=self)
         self._replies: dict[str, Reply] = {}
         self._absent = _down_from_the_start(scenario)
@@ -210,7 +210,9 @@ class RealRun(Servers):
             make = KINDS[self.kind].connection if load.uses_discovery else Connection
             connection = make(world, network, load, PORT, self.mark)
             connection.on_error = partial(self._note, "refused", load.name)
-            self.clients.append(SimClient(world, self._trace, connection, self, self.history))
+            self.clients.append(
+                SimClient(world, self._trace, connection, self, self.client_history)
+            )
 
     # Time
 

@@ -8,7 +8,7 @@ from pyredis.lab.clients.client import SimClient
 from pyredis.lab.clients.connection import Connection, ReplyPosition
 from pyredis.lab.clients.load import Load, Wait
 from pyredis.lab.cluster.client import ClusterConnection
-from pyredis.lab.history.operations import History
+from pyredis.lab.history.operations import ClientHistory
 from pyredis.lab.scenario.network_settings import Latency, configure_network
 from pyredis.lab.world.network import Endpoint, SimNetwork
 from pyredis.lab.world.trace import Trace
@@ -43,7 +43,7 @@ class Servers:
             network.host(name).ports[6379] = self.accept
         kind = Connection if load.slot is None else ClusterConnection
         connection = kind(self.world, network, load, 6379, self.mark)
-        self.client = SimClient(self.world, Trace(), connection, self, History())
+        self.client = SimClient(self.world, Trace(), connection, self, ClientHistory())
         self.world.run(until_ms * MS)
 
     def note(self, endpoint: Endpoint, what: str) -> None:

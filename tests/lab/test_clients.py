@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.lab.clients.lock import LockUser, count_overlaps
 from pyredis.lab.clients.workload import FAMILIES, Picker, Workload
-from pyredis.lab.history.operations import History
+from pyredis.lab.history.operations import ClientHistory
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.world.world import World
@@ -99,7 +99,7 @@ def test_busy_option_limits_the_operations() -> None:
 
 
 def test_a_lock_is_held_from_the_reply_until_a_millisecond_before_its_ttl() -> None:
-    world, history = World(1), History()
+    world, history = World(1), ClientHistory()
     first = LockUser("lock", "a", 3000, world, history)
     second = LockUser("lock", "b", 999, world, history)
     world.run(100)

@@ -263,7 +263,7 @@ def main() -> int:
     begin = time.monotonic()
     starts, lost = run(range(options.first, options.first + options.seeds))
     print(
-        f"{options.seeds} seeds, {starts} starts, every one with a prefix of its history that "
+        f"{options.seeds} seeds, {starts} starts, every one with a prefix of its writes that "
         f"holds what was promised; {lost} answered units lost within the promises; "
         f"{time.monotonic() - begin:.0f} s"
     )

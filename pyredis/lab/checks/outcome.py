@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from pyredis.lab.checks.losses import LostWrites
-from pyredis.lab.history.operations import History
+from pyredis.lab.history.operations import ClientHistory
 from pyredis.lab.scenario.comparison import Unmet
 from pyredis.lab.scenario.model import Scenario
 from pyredis.lab.scenario.vocabulary import Check
@@ -58,7 +58,7 @@ class Outcome:
     refusals: list[str] = field(default_factory=list)  # the remarks about refused commands
     splits: list[str] = field(default_factory=list)  # those about writes on only some primaries
     damaged_aofs: list[str] = field(default_factory=list)  # the nodes that are down for that reason
-    history: History = field(default_factory=History, compare=False)
+    client_history: ClientHistory = field(default_factory=ClientHistory, compare=False)
 
     @property
     def succeeded(self) -> bool:

@@ -20,8 +20,8 @@ from pyredis.lab.clients.drivers import (
     CacheDriver,
     ClientParts,
     Driver,
-    HistoryDriver,
     LockDriver,
+    RecordingDriver,
     WriteDriver,
 )
 from pyredis.lab.clients.ledger import Ledger
@@ -31,7 +31,7 @@ from pyredis.lab.clients.workload import Workload
 
 if TYPE_CHECKING:
     from pyredis.lab.clients.connection import Connection, ReplyPosition
-    from pyredis.lab.history.operations import History
+    from pyredis.lab.history.operations import ClientHistory
     from pyredis.lab.world.trace import Trace
     from pyredis.lab.world.world import World
 
@@ -52,7 +52,7 @@ class SimClient:
         trace: Trace,
         connection: Connection,
         checker: WaitChecker,
-        history: History,
+        client_history: ClientHistory,
     ) -> None:
         """Create the client for the load of ``connection``, and schedule its start."""
         self.connection = connection
@@ -62,20 +62,22 @@ class SimClient:
         self.ledger = Ledger(self.load, self.hash_tag)
         self.operations = 0  # how many it has sent
         self.on_served: Callable[[SimClient, ReplyPosition], None] | None = None
-        """Called for each acknowledged write, except those of a history, which WAIT may delay."""
+        """Called for each acknowledged write, except recorded operations, which WAIT may delay."""
         self._world = world
-        self._driver = self._make_driver(trace, checker, history)
+        self._driver = self._make_driver(trace, checker, client_history)
         world.at(self.load.start_us, self._on_time)
 
-    def _make_driver(self, trace: Trace, checker: WaitChecker, history: History) -> Driver:
+    def _make_driver(
+        self, trace: Trace, checker: WaitChecker, client_history: ClientHistory
+    ) -> Driver:
         load = self.load
         tag = self.hash_tag
         parts = ClientParts(self._world, trace, self.connection, self.ledger)
         if load.calls is not None:
-            user = RecordingUser(history, load.process or load.name, load.calls, tag)
-            return HistoryDriver(parts, user)
+            user = RecordingUser(client_history, load.process or load.name, load.calls, tag)
+            return RecordingDriver(parts, user)
         if load.lock_us:
-            lock = LockUser(f"lock{tag}", load.name, load.lock_us, self._world, history)
+            lock = LockUser(f"lock{tag}", load.name, load.lock_us, self._world, client_history)
             return LockDriver(parts, lock)
         rng = self._world.stream(f"client {load.name}")
         if load.cache is not None:
@@ -129,8 +131,8 @@ class SimClient:
 
     @property
     def user(self) -> RecordingUser | LockUser | None:
-        """The application, if it records its operations in the history."""
-        return self._driver.user if isinstance(self._driver, HistoryDriver) else None
+        """The application, if it records its operations in the client history."""
+        return self._driver.user if isinstance(self._driver, RecordingDriver) else None
 
     def problem(self) -> str:
         """Return the reason why the client was never served, or "" if it was."""

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 NO_CACHE: Final = "no client has the option 'cache'"
 NO_CLIENT: Final = "no client runs, so there can be no outage"
-NO_HISTORY: Final = "no client has the option 'register', 'counter' or 'lock'"
+NO_CLIENT_HISTORY: Final = "no client has the option 'register', 'counter' or 'lock'"
 NO_WAIT: Final = "no client has the option 'wait'"
 NO_LOCK: Final = "no client has the option 'lock'"
 
@@ -46,7 +46,7 @@ def client_count(what: Measure, clients: Sequence[SimClient], now_us: int) -> in
 def _count_operations(clients: Sequence[SimClient], *statuses: str) -> int | str:
     users = [client.user for client in clients if client.user is not None]
     if not users:
-        return NO_HISTORY
+        return NO_CLIENT_HISTORY
     return sum(op.status in statuses for user in users for op in user.operations)
 
 

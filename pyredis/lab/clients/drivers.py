@@ -173,8 +173,8 @@ class CacheDriver(Driver):
             self._record_served()
 
 
-class HistoryDriver(Driver):
-    """Operations that are recorded in the history of the run.
+class RecordingDriver(Driver):
+    """Operations that are recorded in the client history of the run.
 
     A write is a transaction that also sets its bit in the ledger. With the option ``wait``, the
     application gets the reply to a write only if WAIT confirms it.
@@ -245,7 +245,7 @@ class HistoryDriver(Driver):
         self.user.on_silence(self._world.now_us)
 
 
-class LockDriver(HistoryDriver):
+class LockDriver(RecordingDriver):
     """Attempts to take a lock."""
 
     user: LockUser

@@ -37,7 +37,7 @@ class Load(NamedTuple):
     cache: CacheSettings | None = None  # lookups in a cache take the place of the mix
     lock_us: int = 0  # attempts to take a lock with this lifetime take the place of the mix
     calls: Calls | None = None  # recorded operations on one key take the place of the mix
-    process: str = ""  # its name in the history, if it is a second connection of another client
+    process: str = ""  # its name in the client history, if it is another client's second connection
     resends: bool = False  # it sends a recorded operation again until there is a reply
     lifetime_us: int = NEVER_US  # it replaces a connection of this age
     password: str = ""

@@ -4,8 +4,8 @@ All such clients of a run compete for one lock. A client counts the lifetime fro
 which it sent the request, so it never outlasts the key. With the option ``wait`` it considers the
 lock its own only if WAIT confirms the SET.
 
-In the history, the expiry is a ``release`` that gets no reply: it is called when the client's own
-count ends, and the server may drop the key at any later time.
+In the client history, the expiry is a ``release`` that gets no reply: it is called when the
+client's own count ends, and the server may drop the key at any later time.
 """
 
 from collections.abc import Iterable
@@ -13,7 +13,7 @@ from functools import partial
 from itertools import combinations
 from typing import TYPE_CHECKING
 
-from pyredis.lab.history.operations import NEVER, History, Operation
+from pyredis.lab.history.operations import NEVER, ClientHistory, Operation
 from pyredis.lab.world.world import US_PER_MS, World
 from pyredis.protocol.client.replies import Failure, Reply
 
@@ -26,7 +26,9 @@ class LockUser:
 
     is_pending = False  # it never sends an attempt again
 
-    def __init__(self, key: str, owner: str, ttl_us: int, world: World, history: History) -> None:
+    def __init__(
+        self, key: str, owner: str, ttl_us: int, world: World, client_history: ClientHistory
+    ) -> None:
         self.key = key
         self.held: list[tuple[int, int]] = []  # from and until, in microseconds
         self.operations: list[Operation] = []  # its attempts
@@ -35,8 +37,8 @@ class LockUser:
         self._ttl_us = (ttl_ms - 1) * US_PER_MS  # the server rounds its clock down
         self._sent_us = 0
         self._world = world
-        self._history = history
-        self._invoke = partial(history.invoke, owner, value=owner, key=key)
+        self._client_history = client_history
+        self._invoke = partial(client_history.invoke, owner, value=owner, key=key)
 
     def invoke(self, now_us: int) -> None:
         """Record an attempt to take the lock."""
@@ -51,7 +53,7 @@ class LockUser:
     def _on_expiry(self, attempt: Operation) -> None:
         if attempt.status in ("ok", "info"):
             now_us = self._world.now_us
-            self._history.give_up(self._invoke("release", time_us=now_us), time_us=now_us)
+            self._client_history.give_up(self._invoke("release", time_us=now_us), time_us=now_us)
 
     def changes_data(self, reply: Reply) -> bool:
         """Return whether this reply grants the lock."""
@@ -62,18 +64,18 @@ class LockUser:
         attempt = self.operations[-1]
         until_us = self._sent_us + self._ttl_us
         if isinstance(reply, Failure):
-            self._history.refuse(attempt, reply.partition(" ")[0], time_us=now_us, node=node)
+            self._client_history.refuse(attempt, reply.partition(" ")[0], time_us=now_us, node=node)
         elif reply is None:
-            self._history.fail(attempt, time_us=now_us, node=node)
+            self._client_history.fail(attempt, time_us=now_us, node=node)
         else:
-            self._history.ok(attempt, time_us=now_us, node=node)
+            self._client_history.ok(attempt, time_us=now_us, node=node)
             if now_us < until_us:
                 self.held.append((now_us, until_us))
 
     def on_silence(self, now_us: int) -> None:
         """Record that the client has given up on the last attempt, if that had no reply."""
         if self.operations and self.operations[-1].end == NEVER:
-            self._history.give_up(self.operations[-1], time_us=now_us)
+            self._client_history.give_up(self.operations[-1], time_us=now_us)
 
 
 def count_overlaps(users: Iterable[LockUser]) -> int:

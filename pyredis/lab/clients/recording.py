@@ -1,7 +1,7 @@
 """An application that uses one register or counter, and records each call and reply.
 
 All such clients of a run share the key ``register``, or ``counter``. No value is written twice, so
-a read shows which write it has seen: the value is the number of the operation in the history.
+a read shows which write it has seen: the value is the operation's number in the client history.
 
 What the client records is all that it can know:
 
@@ -14,7 +14,7 @@ What the client records is all that it can know:
 import itertools
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from pyredis.lab.history.operations import NEVER, History, Operation
+from pyredis.lab.history.operations import NEVER, ClientHistory, Operation
 from pyredis.protocol.client.replies import Failure, Reply, text
 
 if TYPE_CHECKING:
@@ -33,10 +33,10 @@ class Calls(NamedTuple):
 class RecordingUser:
     """The source of one client's operations, and their recorder."""
 
-    def __init__(self, history: History, process: str, calls: Calls, tag: str) -> None:
+    def __init__(self, client_history: ClientHistory, process: str, calls: Calls, tag: str) -> None:
         self.operations: list[Operation] = []
         self.is_pending = False  # the last operation has had no reply
-        self._history = history
+        self._client_history = client_history
         self._process = process
         self.key = calls.key + tag
         self._functions = itertools.cycle(calls.functions)
@@ -45,9 +45,11 @@ class RecordingUser:
     def invoke(self, now_us: int) -> None:
         """Record the call of the next operation."""
         function = next(self._functions)
-        fresh = len(self._history.operations) + 1
+        fresh = len(self._client_history.operations) + 1
         value = {"read": None, "write": fresh, "cas": (self._known, fresh), "add": 1}[function]
-        op = self._history.invoke(self._process, function, value, time_us=now_us, key=self.key)
+        op = self._client_history.invoke(
+            self._process, function, value, time_us=now_us, key=self.key
+        )
         self.operations.append(op)
         self.is_pending = True
 
@@ -74,22 +76,22 @@ class RecordingUser:
     def on_reply(self, now_us: int, node: str, reply: Reply) -> None:
         """Record the reply to the last operation."""
         op = self.operations[-1]
-        history = self._history
+        client_history = self._client_history
         self.is_pending = False
         if isinstance(reply, Failure):
             if op.end == NEVER:  # otherwise an earlier attempt may have been carried out
-                history.refuse(op, reply.partition(" ")[0], time_us=now_us, node=node)
+                client_history.refuse(op, reply.partition(" ")[0], time_us=now_us, node=node)
         elif op.f == "read":
             found = None if reply is None else text(reply)
             self._known = int(found) if found and found.removeprefix("-").isdecimal() else found
-            history.ok(op, self._known, time_us=now_us, node=node)
+            client_history.ok(op, self._known, time_us=now_us, node=node)
         elif reply is None:
-            history.fail(op, time_us=now_us, node=node)
+            client_history.fail(op, time_us=now_us, node=node)
         else:
             self._known = op.value[1] if op.f == "cas" else op.value
-            history.ok(op, reply if op.f == "add" else None, time_us=now_us, node=node)
+            client_history.ok(op, reply if op.f == "add" else None, time_us=now_us, node=node)
 
     def on_silence(self, now_us: int) -> None:
         """Record that the client has given up on the last operation, if that had no reply."""
         if self.is_pending and self.operations[-1].end == NEVER:
-            self._history.give_up(self.operations[-1], time_us=now_us)
+            self._client_history.give_up(self.operations[-1], time_us=now_us)

@@ -14,7 +14,7 @@ _SHOWN_MAX: Final = 40  # characters of a value
 _LISTED_MAX: Final = 20
 
 Status = Literal["ok", "fail", "refused", "info"]
-"""Done; answered with "no"; certainly not carried out; or without a reply. See ``History``."""
+"""Done; answered with "no"; certainly not carried out; or unanswered. See ``ClientHistory``."""
 
 
 class JsonText(NamedTuple):
@@ -77,7 +77,7 @@ def show(value: Any) -> str:
 
 
 class ConsistencyVerdict(NamedTuple):
-    """Whether a history has a guarantee, and the operations that show that it has not."""
+    """Whether a client history has a guarantee, and the operations that show that it has not."""
 
     guarantee: str
     holds: bool | None  # None if the check has reached its limit
@@ -122,7 +122,7 @@ def _circumstances(op: Operation) -> str:
 
 
 @dataclass(slots=True)
-class History:
+class ClientHistory:
     """The recorder of a history. Call its methods in the order in which the events happen."""
 
     operations: list[Operation] = field(default_factory=list)  # in the order of their calls

@@ -3,7 +3,13 @@
 from itertools import groupby
 from typing import Final, TypedDict
 
-from pyredis.lab.history.operations import NEVER, ConsistencyVerdict, History, Operation, Status
+from pyredis.lab.history.operations import (
+    NEVER,
+    ClientHistory,
+    ConsistencyVerdict,
+    Operation,
+    Status,
+)
 from pyredis.lab.history.verdicts import STEPS, linearizable, monotonic_reads, read_your_writes
 
 _BARS_MAX: Final = 1500
@@ -54,7 +60,7 @@ class Picture(TypedDict):
     verdicts: list[VerdictText]
 
 
-def judge(history: History, steps: int = STEPS) -> list[ConsistencyVerdict]:
+def judge(history: ClientHistory, steps: int = STEPS) -> list[ConsistencyVerdict]:
     """Return the recorder's own verdict if it has one, and else those on all guarantees."""
     if history.verdict is not None:
         return [history.verdict]
@@ -65,7 +71,7 @@ def judge(history: History, steps: int = STEPS) -> list[ConsistencyVerdict]:
     return verdicts
 
 
-def picture(history: History, verdicts: list[ConsistencyVerdict]) -> Picture:
+def picture(history: ClientHistory, verdicts: list[ConsistencyVerdict]) -> Picture:
     """Return the picture of a history, with the culprits of the first verdict marked."""
     culprits = set(verdicts[0].culprits)
     shown = _excerpt(history.operations, culprits)

@@ -117,7 +117,7 @@ class Simulation:
         self.kind = kind
         self._keeps_going = keeps_going
         self.outcome = Outcome(seed, self.scenario)  # complete after ``conclude``
-        self.history = self.outcome.history
+        self.client_history = self.outcome.client_history
         if scenario.faults and len(self.scenario.steps) == len(scenario.steps):
             self.outcome.remarks.append(
                 "no random fault occurred: the period of 'faults' is too short"
@@ -140,7 +140,7 @@ class Simulation:
             make = kind.connection if load.uses_discovery else Connection
             connection = make(self.world, self.network, load, PORT, self.checkers.mark)
             self.clients[load.name] = SimClient(
-                self.world, self.trace, connection, self.checkers, self.history
+                self.world, self.trace, connection, self.checkers, self.client_history
             )
         for number, name in enumerate(scenario.sentinels, len(self.nodes) + 1):
             node = kind.make_sentinel(self, name, number, directives(scenario, name))

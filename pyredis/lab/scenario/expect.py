@@ -7,7 +7,7 @@ server that has no log does not satisfy ``log a lacks "error"``.
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol, assert_never
 
-from pyredis.lab.history.operations import History, Operation
+from pyredis.lab.history.operations import ClientHistory, Operation
 from pyredis.lab.history.verdicts import GUARANTEES
 from pyredis.lab.measures import Measure
 from pyredis.lab.scenario import conditions, groups, shards
@@ -20,7 +20,7 @@ from pyredis.protocol.client.replies import NO_ANSWER, Failure, Reply, show, tex
 class RunQueries(groups.GroupQueries, Protocol):
     """The full interface that conditions need from a simulated or real run."""
 
-    history: History
+    client_history: ClientHistory
 
     def log(self, node: str) -> list[str]:
         """Return all lines that a node has logged."""
@@ -80,7 +80,7 @@ def evaluate(condition: conditions.Condition, run: RunQueries) -> Unmet | None: 
         case conditions.LongestWait():
             return _check_longest_wait(condition, run)
         case conditions.Guarantee():
-            return _check_guarantee(condition, run.history.operations)
+            return _check_guarantee(condition, run.client_history.operations)
         case conditions.Settled():
             return _unmet_if(run.unsettled())
         case conditions.EventCount(event, comparison, server):

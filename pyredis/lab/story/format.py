@@ -75,7 +75,7 @@ class StoryNode(TypedDict):
     type: NodeType
     machine: NotRequired[str]  # if a ``host`` statement places it on one
     wait_replicas: NotRequired[int]  # of a client that sends WAIT after each write
-    process: NotRequired[str]  # of a client that records operations: its name in the history
+    process: NotRequired[str]  # of a recording client: its name in the client history
     functions: NotRequired[list[str]]  # those operations, such as "read"
 
 
@@ -357,7 +357,7 @@ LineKind = Literal[
     "open",  # two primaries remain, so the losses are not final
     "unavailable",
     "cache",
-    "guarantee",  # one that the history has, or that is undecided
+    "guarantee",  # one that the client history has, or that is undecided
     "broken-guarantee",
     "culprit",  # an operation that breaks the guarantee above it
     "note",

@@ -133,7 +133,9 @@ class LiveRecording:
     def so_far(self) -> Story:
         """Return the story until now. It has no hash, summary or losses; these need the end."""
         run = self._run
-        outcome = Outcome(run.world.seed, run.scenario, counters={"acked": 0}, history=run.history)
+        outcome = Outcome(
+            run.world.seed, run.scenario, counters={"acked": 0}, client_history=run.client_history
+        )
         return {**self._recorder.story(outcome, self._runner.disabled), "summary": []}
 
     def finish(self) -> Recording:
@@ -396,8 +398,8 @@ def finished_story(
     story["outages"] = find_outages(clients, story)
     story["losses"] = [loss for client in clients for loss in losses(outcome, client, path_of)]
     story["totals"] = _totals(outcome, clients, story["end"])
-    if outcome.history.operations:
-        story["history"] = picture(outcome.history, judge(outcome.history))
+    if outcome.client_history.operations:
+        story["history"] = picture(outcome.client_history, judge(outcome.client_history))
     story["summary"] = summarize(story)
     return story
 

@@ -259,7 +259,7 @@ def loss_sentence(loss: Loss) -> str:
     return text
 
 
-# Caches and histories
+# Caches and client histories
 
 
 def _cache_line(cache: CacheTotals) -> SummaryLine:

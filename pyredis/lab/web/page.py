@@ -55,7 +55,7 @@ def render_page(stories: Sequence[Story]) -> str:
 
 
 def render_history(title: str, history: Picture) -> str:
-    """Return a page that shows a history alone."""
+    """Return a page that shows a client history alone."""
     return _page(title, {"title": title, "history": history})
 
 

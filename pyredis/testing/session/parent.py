@@ -24,7 +24,7 @@ from pyredis.testing.faults import CheckedFault, Effect, Fault, Faults, Kind, Tr
 from pyredis.testing.originals import Thread, uses_gevent
 from pyredis.testing.recorder import Command
 from pyredis.testing.runtime import allow_collector, stop_collector
-from pyredis.testing.session.resets import Reset, ResetHistory
+from pyredis.testing.session.resets import Reset, ResetLog
 from pyredis.testing.session.wire import SECRET_BYTES, FaultState, Undone, Wire, unpack
 
 CallbackRole = Literal["where", "action"]
@@ -45,7 +45,7 @@ class SessionServer(Endpoint, Closing):
         super().__init__()
         self._secret = urandom(SECRET_BYTES)
         self._idle: dict[int, list[Wire]] = {}  # by process ID, since a test may fork
-        self.resets = ResetHistory()
+        self.resets = ResetLog()
         self._will_reset = False  # what changes now is undone at the end of the test
         self._more_config = ""  # of the running test's markers
         # The real ``Popen`` is wanted, except under gevent, which leaves only its own in order.

@@ -34,7 +34,7 @@ class Reset(NamedTuple):
         return text
 
 
-class ResetHistory:
+class ResetLog:
     """The resets of a session that have undone something, oldest first."""
 
     def __init__(self) -> None:

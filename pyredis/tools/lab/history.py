@@ -7,7 +7,7 @@ from pathlib import Path
 from pyredis.base.printing import echo
 from pyredis.base.system.text import read_text
 from pyredis.lab.history.jsonl import HistoryError, parse_history
-from pyredis.lab.history.operations import History
+from pyredis.lab.history.operations import ClientHistory
 from pyredis.lab.history.picture import judge, picture
 from pyredis.lab.history.verdicts import STEPS
 from pyredis.lab.web.page import render_history
@@ -54,10 +54,10 @@ def _history(options: argparse.Namespace) -> int:
     return 0 if is_linearizable else 1
 
 
-def _read(name: str) -> History:
+def _read(name: str) -> ClientHistory:
     try:
         text = read_text(sys.stdin.buffer if name == "-" else name, size_max=_FILE_MAX)
-        return History(parse_history(text.split("\n")))
+        return ClientHistory(parse_history(text.split("\n")))
     except OSError as error:
         raise LabError(f"cannot read {name}: {error.strerror}") from error
     except HistoryError as error:

@@ -369,5 +369,5 @@ def _operations(story: Story) -> Text:
 
 
 def _verdict(story: Story) -> Text:
-    """Return the first line of the first verdict on a story's history."""
+    """Return the first line of the first verdict on a story's client history."""
     return Text(story["history"]["verdicts"][0]["headline"], "bold")

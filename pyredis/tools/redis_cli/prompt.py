@@ -48,7 +48,7 @@ def interact(session: Session) -> int:
         return "" if editor.app.is_done else hint(editor.default_buffer.text)
 
     editor: PromptSession[str] = PromptSession(
-        history=_History(Path.home() / ".pyredis_history"),
+        history=_CommandHistory(Path.home() / ".pyredis_history"),
         completer=_Completer(),
         complete_while_typing=False,
         input_processors=[AfterInput(current_hint, style="ansibrightblack")],
@@ -186,7 +186,7 @@ class _Completer(Completer):
                 yield Completion(word.lower() if typed.islower() else word, -len(typed))
 
 
-class _History(FileHistory):
+class _CommandHistory(FileHistory):
     """A history file that only its owner can read, without passwords. It may be unwritable."""
 
     def load_history_strings(self) -> list[str]:

@@ -118,8 +118,8 @@ class Session:
         self._actions = Actions(group)
         self._is_ready = False
         self.stopping = threading.Event()
-        self._history: deque[tuple[int, Event]] = deque(maxlen=_EVENTS_KEPT)
-        self._numbers = itertools.count(1)  # of the events in the history
+        self._recent_events: deque[tuple[int, Event]] = deque(maxlen=_EVENTS_KEPT)
+        self._numbers = itertools.count(1)  # of the recent events
         self._requests: dict[str, Callable[..., object]] = {
             "describe": self._describe,
             "status": self._status,
@@ -148,7 +148,7 @@ class Session:
         """Return the group's new events, and keep them for ``pyredis up logs``."""
         events = self.group.take_events()
         for event in events:
-            self._history.append((next(self._numbers), event))
+            self._recent_events.append((next(self._numbers), event))
         return events
 
     def variables(self) -> dict[str, str]:
@@ -227,6 +227,6 @@ class Session:
             with process.log_path.open("rb") as file:
                 file.seek(position)
                 return file.read().decode(errors="replace"), process.name, file.tell()
-        new = {number: event for number, event in self._history.copy() if number > position}
+        new = {number: event for number, event in self._recent_events.copy() if number > position}
         lines = (screen.event_line(self.group.layout, event) for event in new.values())
         return screen.rendered(lines, width, has_colors=has_colors), "", max(new, default=position)

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from random import Random
 from typing import Any
 
-from pyredis.lab.history.operations import History, Operation
+from pyredis.lab.history.operations import ClientHistory, Operation
 
 FUNCTIONS = {
     "register": ("read", "read", "write", "cas"),
@@ -73,7 +73,7 @@ def random_history(
     """Record clients of an object that goes back to an earlier state before ``faulty`` of its
     operations. The share ``silent`` gets no reply, and takes effect at any later time or never.
     """
-    history, store = History(), dict[str, Any]()
+    history, store = ClientHistory(), dict[str, Any]()
     past = [store.copy()]
     waiting: dict[str, Operation] = {}
     replies: dict[Operation, tuple[str, Any]] = {}

@@ -8,7 +8,7 @@ from random import Random
 import pytest
 
 from pyredis.lab.history.jsonl import parse_history
-from pyredis.lab.history.operations import History, Operation
+from pyredis.lab.history.operations import ClientHistory, Operation
 from pyredis.lab.history.picture import picture
 from pyredis.lab.history.verdicts import linearizable, monotonic_reads, read_your_writes
 from tests.lab.history.orders import FUNCTIONS, explains, has_order, random_history
@@ -46,7 +46,7 @@ def test_a_correct_object_has_all_guarantees(kind: str) -> None:
 @pytest.mark.parametrize("kind", FUNCTIONS)
 def test_the_order_in_the_picture_explains_all_replies(kind: str) -> None:
     for seed in range(40):
-        history = History()
+        history = ClientHistory()
         history.operations += random_history(Random(seed), kind, 12, keys="kl", faulty=0.1)
         verdict = linearizable(history.operations)
         bars = zip(history.operations, picture(history, [verdict])["bars"], strict=True)
@@ -108,7 +108,7 @@ def test_histories_of_etcd_get_their_published_verdicts_with_a_tenth_of_the_budg
 
 def sequence(text: str) -> list[Operation]:
     """Return operations that follow each other, such as "a write 1, b read 1, a write 2 ?"."""
-    history = History()
+    history = ClientHistory()
     for client, f, number, *silent in map(str.split, text.split(",")):
         value = int(number) or None
         op = history.invoke(client, f, None if f == "read" else value)
@@ -166,7 +166,7 @@ def test_one_wrong_read_among_two_thousand_operations_is_named(
 
 
 def test_a_refused_operation_has_no_effect() -> None:
-    history = History()
+    history = ClientHistory()
     history.refuse(history.invoke("a", "write", 1), "READONLY")
     assert linearizable(history.operations).holds
     history.ok(history.invoke("a", "read"), 1)

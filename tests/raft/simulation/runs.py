@@ -133,12 +133,12 @@ class Run:
         return result
 
     def _count_acknowledged(self) -> int:
-        return sum(each.status == "ok" for each in self._workload.history.operations)
+        return sum(each.status == "ok" for each in self._workload.client_history.operations)
 
     def _discard_lost_replies(self) -> None:
         """Leave in the history what clients have seen of the branch that has survived."""
         survivor = self.group.damage.head.path()
-        operations = self._workload.history.operations
+        operations = self._workload.client_history.operations
         for operation in [each for each in operations if each.status == "ok"]:
             have_survived = [each.is_on(survivor) for each in self._commits_during(operation)]
             if not any(have_survived):
@@ -225,7 +225,7 @@ class Run:
     def _await_write(self, recovery_us: int) -> int:
         """Return how long it takes until a write is acknowledged. Slowness may add so much."""
         start_us = self.group.world.now_us
-        operations = self._workload.history.operations
+        operations = self._workload.client_history.operations
         earlier = len(operations)
         for client in self._clients:
             client.patience_us = TIMEOUT_US + recovery_us

@@ -309,7 +309,7 @@ class SummaryChecker:
         nowhere = sum(not nodes for nodes in self._holders.values())
         yield from self._require(self._claimed >= nowhere, f"no server or disk has {nowhere}")
         recording = [each.name for each in self._scenario.loads if each.calls or each.lock_us]
-        operations = self._evidence.outcome.history.operations
+        operations = self._evidence.outcome.client_history.operations
         done = sum(each.status == "ok" and each.f != "read" for each in operations)
         counted = sum(client in recording for client, _ in self._writes)
         yield from self._require(done == counted, f"the history has {done} writes, not {counted}")
@@ -355,6 +355,8 @@ class SummaryChecker:
         yield from self._require(0 <= unexplained <= errors, "it had another number of replies")
 
     def _culprit(self, client: str, label: str, called: str) -> Iterator[str]:
-        own = (op for op in self._evidence.outcome.history.operations if op.process == client)
+        own = (
+            op for op in self._evidence.outcome.client_history.operations if op.process == client
+        )
         is_right = any(op.label == label and is_rounded(called, op.call_us or 0) for op in own)
         yield from self._require(is_right, "the history has no such operation")

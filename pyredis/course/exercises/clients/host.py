@@ -103,7 +103,7 @@ class ClientHost:
         call = self.call = Call(name, function, arguments, now_us)
         session.application.calls.append(call)
         key, value = _key_and_value(call)
-        session.operations[call] = session.history.invoke(
+        session.operations[call] = session.client_history.invoke(
             name, function, value, time_us=now_us, key=key
         )
         self._run(call, "lab.begin", function, arguments)
@@ -164,7 +164,7 @@ class ClientHost:
         result = _abridged(result)
         call.return_us = now_us
         call.result = result
-        session.history.ok(session.operations[call], result, time_us=now_us)
+        session.client_history.ok(session.operations[call], result, time_us=now_us)
         self.is_done = call.call_us > self._load.end_us and session.application.is_success(call)
         session.on_return(call)
         if not self.is_done:
@@ -336,7 +336,7 @@ class ClientHost:
 
 
 def _key_and_value(call: Call) -> tuple[str, object]:
-    """Return a call's arguments as a history has them. Only reads and writes have a key."""
+    """Return a call's arguments as a client history has them. Only reads and writes have a key."""
     match call.function, call.arguments:
         case "write", (key, value):
             return key, value

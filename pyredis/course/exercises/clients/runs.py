@@ -59,7 +59,7 @@ class ClientRun(Simulation):
             node.on_stream_change = node.on_copy = node.on_ready = node.on_end = None
             node.on_batch = node.on_request = None
         self.session = Session(trial, modules, self.world, self.network, self._on_end)
-        self.history = self.outcome.history = self.session.history
+        self.client_history = self.outcome.client_history = self.session.client_history
 
     def _on_end(self) -> None:
         if finding := self.session.finding:

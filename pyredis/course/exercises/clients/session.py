@@ -18,7 +18,7 @@ from pyredis.course.exercises.clients.targeted_faults import Shape
 from pyredis.course.exercises.submission import Module
 from pyredis.lab.checks.losses import seconds
 from pyredis.lab.clients.load import NEVER_US
-from pyredis.lab.history.operations import ConsistencyVerdict, History, Operation
+from pyredis.lab.history.operations import ClientHistory, ConsistencyVerdict, Operation
 from pyredis.lab.world.world import US_PER_S
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class Session:
         self.application = APPLICATIONS[trial.exercise.application](conditions)
         self.world = world
         self.network = network
-        self.history = History()
+        self.client_history = ClientHistory()
         self.operations: dict[Call, Operation] = {}  # the same calls, as the page draws them
         self.finding: Finding | None = None
         self.is_over = False
@@ -158,5 +158,5 @@ class Session:
         shown = finding or Finding("the rules of the exercise", "")
         culprits = tuple(self.operations[call] for call in shown.calls)
         holds = finding is None
-        self.history.verdict = ConsistencyVerdict(shown.rule, holds, culprits, shown.text)
+        self.client_history.verdict = ConsistencyVerdict(shown.rule, holds, culprits, shown.text)
         self._on_end()

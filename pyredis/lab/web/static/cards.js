@@ -217,7 +217,7 @@ function actorCard(run, name, state, time) {
   const { history, events } = run.story;
   const { process, functions } = run.nodes.get(name);
   if (!functions || !history) return undefined;
-  // Two connections of one client have the same name in the history.
+  // Two connections of one client have the same name in the client history.
   const isOwn = (bar) => bar.client === process && functions.includes(bar.function);
   const last = history.bars.findLast((bar) => isOwn(bar) && bar.call_time <= time);
   const isOpen = last && (last.end_time === null || time < last.end_time);

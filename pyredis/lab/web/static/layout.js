@@ -90,7 +90,7 @@ function bands(run, width) {
   };
   // Several groups stand side by side if there is room, each with its clients.
   const share = (room + gutter - 60) / run.groups.length - CLIENT - 2 * 40;
-  const firstServer = (name) => run.history(name).find((state) => state.server)?.server;
+  const firstServer = (name) => run.statesOf(name).find((state) => state.server)?.server;
   const isUsing = (group) => (name) =>
     group.includes(servers.find((each) => each === firstServer(name)) ?? servers[0]);
   const columns =

@@ -47,7 +47,7 @@ export function logShapes(run, name, time, cardWidth, marked) {
   const horizon = Math.max(time, run.horizon);
   const states = run
     .names("data")
-    .flatMap((each) => run.history(each))
+    .flatMap((each) => run.statesOf(each))
     .filter((state) => state.log && state.time <= horizon);
   const longest = states.reduce((most, state) => Math.max(most, lastIndex(state)), 1);
   const pitch = Math.min(LARGE.most, (width + LARGE.gap) / longest);

@@ -55,11 +55,11 @@ export class Run {
     this.messages = story.events.filter((event) => event.type === "message");
     this.fates = story.events.filter((event) => event.type === "data");
     this.moveEnds = story.events.filter(isMoveEnd);
-    this.histories = new Map();
+    this.statesByNode = new Map();
     for (const { time, node, set } of story.states) {
-      if (!this.histories.has(node)) this.histories.set(node, []);
-      const history = this.histories.get(node);
-      history.push({ ...history.at(-1), ...set, time });
+      if (!this.statesByNode.has(node)) this.statesByNode.set(node, []);
+      const states = this.statesByNode.get(node);
+      states.push({ ...states.at(-1), ...set, time });
     }
     this.firstStep = story.events.find((event) => event.type === "fault" && event.time > 0);
     this.groups = this.#groups();
@@ -111,18 +111,18 @@ export class Run {
   }
 
   /** Return all successive states of a node. The node "" is the network. */
-  history(name) {
-    return this.histories.get(name) ?? [];
+  statesOf(name) {
+    return this.statesByNode.get(name) ?? [];
   }
 
   state(name, time) {
-    return latest(this.history(name), time) ?? {};
+    return latest(this.statesOf(name), time) ?? {};
   }
 
   /** Return the intervals in which `describe(state)` is constant and not empty. */
   spans(name, describe) {
     const spans = [];
-    for (const state of this.history(name)) {
+    for (const state of this.statesOf(name)) {
       const value = describe(state);
       if (value === spans.at(-1)?.value) continue;
       if (spans.length) spans.at(-1).until = state.time;
@@ -150,7 +150,7 @@ export class Run {
 
   /** Return the parts of the picture that suit this run, for a scenario that chooses none. */
   #usualParts() {
-    const states = this.names("data").flatMap((name) => this.history(name));
+    const states = this.names("data").flatMap((name) => this.statesOf(name));
     const beginnings = new Set(states.map((state) => state.backlog));
     const steps = this.story.events.filter((event) => event.type === "fault");
     return [
@@ -206,7 +206,7 @@ export class Run {
     const until = this.state(name, time).expiries?.[key];
     // The end is converted from the server's clock, which may drift.
     const isSame = (state) => Math.abs(state.expiries?.[key] - until) < 5000;
-    return until && { from: this.history(name).find(isSame).time, until };
+    return until && { from: this.statesOf(name).find(isSame).time, until };
   }
 
   /** Return { kind, from, to } if an event is the reply MOVED or ASK. */
@@ -230,7 +230,7 @@ export class Run {
 
   /** Sort nodes so that those on the first server's side of the first partition come first. */
   bySide(names) {
-    const { blocked = [] } = this.history("").find((state) => state.blocked.length) ?? {};
+    const { blocked = [] } = this.statesOf("").find((state) => state.blocked.length) ?? {};
     const side = this.sides(blocked).find((each) => each.includes(this.groups[0]?.[0])) ?? [];
     return names.toSorted((a, b) => side.includes(b) - side.includes(a));
   }

@@ -27,7 +27,7 @@ export class Streams {
     );
     this.groups = run.groups.map((names) => {
       // A client's writes move to another group together with their slot.
-      const states = names.flatMap((name) => run.history(name));
+      const states = names.flatMap((name) => run.statesOf(name));
       const clients = new Set(states.flatMap((state) => Object.keys(state.writes ?? {})));
       const own = writes.filter((each) => names.includes(each.node) || clients.has(each.client));
       // A primary that has acknowledged nothing needs a color for its ID too.
@@ -38,7 +38,7 @@ export class Streams {
   }
 
   #findForks(name) {
-    for (const { time, role, replid, fork } of this.run.history(name)) {
+    for (const { time, role, replid, fork } of this.run.statesOf(name)) {
       if (role === "primary" && fork && !this.forks.has(replid)) {
         this.forks.set(replid, { parent: fork[0], offset: fork[1], time, node: name });
       }
@@ -46,7 +46,7 @@ export class Streams {
   }
 
   #drops(name) {
-    const states = this.run.history(name);
+    const states = this.run.statesOf(name);
     const isKept = (before, state) => {
       if (!this.isCounted) return before.replid === state.replid || this.#covers(state, before);
       if (before.writes === state.writes) return true;
@@ -77,7 +77,7 @@ export class Streams {
   /** Cut the primaries' streams into equal parts. Their samples are sparser the older they are. */
   #sampled() {
     const histories = this.run.names("data").flatMap((node) => {
-      const states = this.run.history(node).filter((s) => s.role === "primary" && s.replid);
+      const states = this.run.statesOf(node).filter((s) => s.role === "primary" && s.replid);
       return [...Map.groupBy(states, (state) => state.replid)].map(([replid, samples]) => {
         const start = this.forks.get(replid)?.offset ?? 0;
         return { node, replid, samples, start, end: samples.at(-1).offset };

@@ -168,12 +168,12 @@ def test_the_rules_agree_with_the_checker_of_linearizability(name: str) -> None:
     verdicts = set()
     for code, level in cases:
         session = simulate(name, code, level)
-        for operation in session.history.operations:
+        for operation in session.client_history.operations:
             if operation.f == "increment":
                 operation.f, operation.value = "add", 1
         rule = session.finding.rule if session.finding else ""
         holds = rule not in ("at least once", "at most once", "reads are current")
-        assert linearizable(session.history.operations).holds == holds
+        assert linearizable(session.client_history.operations).holds == holds
         verdicts.add(holds)
     assert verdicts == {True, False}
 

@@ -159,8 +159,8 @@ def _replace_leader(group: Group, victim: str, rng: Random) -> Waits:
         if group.leads(victim):
             for _ in range(rng.randrange(4)):
                 operation = group.submit(group.register.new_client(), victim)
-                # Many overlapping operations would make the history slow to check.
-                group.register.history.give_up(operation, time_us=group.world.now_us)
+                # Many overlapping operations would make the client history slow to check.
+                group.register.client_history.give_up(operation, time_us=group.world.now_us)
         _time_out(group, rng.choice([name for name in group.names if name != victim]))
         yield rng.randrange(30, 150) * US_PER_MS
     successor = group.leader()

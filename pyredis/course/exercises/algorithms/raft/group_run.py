@@ -54,7 +54,7 @@ class _GroupRun:
         checker.clock = lambda: self._world.now_us
         setup = Setup(module, checker, _ENTRIES_PER_MESSAGE)
         self._group = Group(self._world, setup, group_size(seed))
-        self._history = self._group.register.history
+        self._client_history = self._group.register.client_history
         self._has_clients = checker.topic >= Topic.REPLICATION
         self._clients_rng = self._world.stream("clients")
         self._faults_left = 0
@@ -107,7 +107,7 @@ class _GroupRun:
             return
         rng = self._clients_rng
         if previous is not None and previous.end_us is None:
-            self._history.give_up(previous, time_us=self._world.now_us)
+            self._client_history.give_up(previous, time_us=self._world.now_us)
         leaders = [name for name in self._group.running if self._takes_commands(name)]
         operation = self._group.submit(client, rng.choice(leaders)) if leaders else None
         wait_us = rng.randrange(HEARTBEAT_US, 8 * HEARTBEAT_US)

@@ -28,7 +28,7 @@ def draw_command(rng: Random) -> bytes:
 
 
 class Past:
-    """The invented history of the rest of the group."""
+    """The invented past of the rest of the group."""
 
     def __init__(self, first_log: FrozenLog, growth: tuple[int, ...]) -> None:
         """``growth`` has the numbers of entries that a leader may add in its term."""

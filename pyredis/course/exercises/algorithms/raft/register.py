@@ -7,7 +7,7 @@ The number makes it unique, and is also the value that a write stores.
 from collections import defaultdict
 from dataclasses import dataclass, field
 
-from pyredis.lab.history.operations import History, Operation
+from pyredis.lab.history.operations import ClientHistory, Operation
 from pyredis.lab.world.world import World
 from pyredis.raft.rules import Raft
 
@@ -25,23 +25,23 @@ class Register:
     """Turns operations into commands, and completes them when their leader has committed them."""
 
     def __init__(self, world: World) -> None:
-        self.history = History()
+        self.client_history = ClientHistory()
         self._world = world
         self._copies: dict[str, _Copy] = defaultdict(_Copy)  # by member
         self._written: dict[bytes, int] = {}  # the value of each command that writes
 
     def new_client(self) -> str:
         """Return the name of a client that has no operation yet."""
-        return f"c{len(self.history.operations)}"
+        return f"c{len(self.client_history.operations)}"
 
     def invoke(self, client: str, leader: str) -> tuple[Operation, bytes]:
         """Begin an operation, and return it with its command. Writes and reads alternate."""
         now_us = self._world.now_us
-        number = len(self.history.operations)
+        number = len(self.client_history.operations)
         if number % 2 == 0:
-            operation = self.history.invoke(client, "write", number, time_us=now_us)
+            operation = self.client_history.invoke(client, "write", number, time_us=now_us)
         else:
-            operation = self.history.invoke(client, "read", None, time_us=now_us)
+            operation = self.client_history.invoke(client, "read", None, time_us=now_us)
         command = f"{operation.f} {number}".encode()
         if operation.f == "write":
             self._written[command] = number
@@ -53,7 +53,7 @@ class Register:
 
         Such operations need not have happened, so they change no verdict, but slow the search.
         """
-        operations = self.history.operations
+        operations = self.client_history.operations
         seen = {each.result for each in operations} - {None}
         return [each for each in operations if each.status == "ok" or each.value in seen]
 
@@ -71,4 +71,6 @@ class Register:
             operation = copy.waiting.pop(command, None)
             if operation is not None and operation.end_us is None:
                 result = copy.value if operation.f == "read" else None
-                self.history.ok(operation, result, time_us=self._world.now_us, node=member.me)
+                self.client_history.ok(
+                    operation, result, time_us=self._world.now_us, node=member.me
+                )

@@ -96,7 +96,7 @@ class _ServerRun:
             self._expect_service()
         self._simulation.conclude()
         self._check()
-        verdict = linearizable(self._simulation.history.operations)
+        verdict = linearizable(self._simulation.client_history.operations)
         if verdict.holds is False:
             self._checker.stop(REAL_SERVER, f"the history is not linearizable. {verdict.text}")
         if verdict.holds:  # An undecided search shows no mistake, but earns nothing either.

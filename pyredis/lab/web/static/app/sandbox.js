@@ -485,7 +485,7 @@ class Sandbox {
     sidebar.message.scrollIntoView({ block: "nearest" }); // On a phone, it is below the picture.
   }
 
-  // History and links
+  // The browser's history, and links
 
   #remember(experiment) {
     this.shown = experiment;

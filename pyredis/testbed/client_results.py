@@ -45,7 +45,7 @@ class _LostWrite(NamedTuple):
     missing_on: str
 
 
-class ClientHistory:
+class ClientResults:
     """What has happened to the writes of one client."""
 
     def __init__(self, load: Load) -> None:
