@@ -8,8 +8,8 @@ previous one. Of a lost write it tells only what a client can see. ``trace`` is 
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from pyredis.lab.story.builder import STATUS, StoryBuilder
+from pyredis.lab.story.event_log import EventLog
 from pyredis.lab.story.format import StoryNode
-from pyredis.lab.story.journal import EventLog
 from pyredis.lab.story.messages import REFUSALS
 from pyredis.lab.story.phases import describe_outage
 from pyredis.lab.story.queries import length_us
@@ -54,7 +54,7 @@ class LiveRecorder(StoryBuilder):
         """Begin a story of these servers; ``kind`` is as in ``format.Story``."""
         super().__init__(EventLog(lambda: self.now_us), kind)
         self.now_us = 0
-        self.events = self._journal.events
+        self.events = self._event_log.events
         self.clients: dict[str, ClientResults] = {}
         self._title = title
         self._nodes = list(nodes)
@@ -123,7 +123,7 @@ class LiveRecorder(StoryBuilder):
         if was_primary and state.get("role") == "replica" and self._kind != "raft":
             primary = state.get("primary")
             text = f"{name} was demoted to a replica" + (f" of {primary}" if primary else "")
-            self._journal.add("role", name, text, major=True)
+            self._event_log.add("role", name, text, major=True)
 
     def _answered(self, name: str, record: dict[str, Any]) -> list[int]:
         """Return the ID of the other node's decision that a decision reacts to, if there is one."""
@@ -174,7 +174,7 @@ class LiveRecorder(StoryBuilder):
         if code in REFUSALS and (last_us is None or self.now_us - last_us > _SERIES_US):
             keys = {"to": client, "arrived": self.now_us, "name": code, "fields": {"error": error}}
             text = f"{server} replied to {client}: {error}"
-            self._journal.add("message", server, text, cause=None, major=True, **keys)
+            self._event_log.add("message", server, text, cause=None, major=True, **keys)
 
     def _on_ack(self, client: ClientResults, number: int, server: str) -> None:
         self._end_outage(client, server)
@@ -185,7 +185,7 @@ class LiveRecorder(StoryBuilder):
         if new := len(set(numbers) - client.lost.keys()):
             name = client.load.name
             text = f"{name} found that {server} lacks {counted(new, 'acknowledged write')}"
-            self._journal.add("loss", name, text, major=True)
+            self._event_log.add("loss", name, text, major=True)
         client.set_lost(numbers, server)
 
     def _end_outage(self, client: ClientResults, next_server: str = "") -> None:

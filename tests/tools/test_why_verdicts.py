@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
-from pyredis.lab.story.journal import Journal
+from pyredis.lab.story.event_log import Journal
 from pyredis.tools.why_verdicts import Answers, verdict_on
 
 GROUPS = {

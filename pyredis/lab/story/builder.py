@@ -16,8 +16,8 @@ from pyredis.lab.world.world import US_PER_MS
 if TYPE_CHECKING:
     from pyredis.lab.run.narrator import Answer
     from pyredis.lab.scenario.vocabulary import Deployment
+    from pyredis.lab.story.event_log import EventLog
     from pyredis.lab.story.format import Event, ProcessStatus, Source, State, StateChange, Story
-    from pyredis.lab.story.journal import EventLog
 
 STATUS: Final[dict[str, ProcessStatus]] = {
     "up": "up",
@@ -49,15 +49,15 @@ class StoryBuilder:
     """The base class of recorders: it collects events and states, and links the events."""
 
     def __init__(
-        self, journal: EventLog, kind: Deployment, narrator: Narrator | None = None
+        self, event_log: EventLog, kind: Deployment, narrator: Narrator | None = None
     ) -> None:
         """``kind`` is as in ``format.Story``. The default ``narrator`` is that of the kind."""
         self._kind = kind
         self._narrator = narrator or KINDS[kind].narrator
-        self._journal = journal
+        self._event_log = event_log
         self._changes: list[StateChange] = []
         self._sources: dict[str, Source] = {}
-        self._causes = CauseFinder(journal.events)
+        self._causes = CauseFinder(event_log.events)
         self._suspicions: set[tuple[str, str]] = set()  # who suspects whom, since the last step
         self._announced: dict[tuple[str, str], Event] = {}  # the suspicions that have not ended
         self._prints: deque[Event] = deque()
@@ -68,11 +68,11 @@ class StoryBuilder:
     def add_violation(self, kind: str, reason: str) -> None:
         """Record that the check ``kind`` has failed."""
         text = f"the check '{kind}' failed: {reason.splitlines()[0]}"
-        self._journal.add("violation", "", text, major=True, kind=kind)
+        self._event_log.add("violation", "", text, major=True, kind=kind)
 
     def add_print(self, name: str, line: str) -> None:
         """Record a line that a student's code has printed. Only the last ones are major events."""
-        event = self._journal.add("print", name, f"{name} printed: {line}", major=True)
+        event = self._event_log.add("print", name, f"{name} printed: {line}", major=True)
         self._prints.append(event)
         if len(self._prints) > _PRINTS_SHOWN:
             self._prints.popleft()["major"] = False
@@ -90,12 +90,12 @@ class StoryBuilder:
             "actors": [],
             "has_expectations": False,
             "without": [],
-            "end": self._journal.now_us,
+            "end": self._event_log.now_us,
             "trace": "",
             "passed": True,
             "summary": [],
             "nodes": [],
-            "events": list(self._journal.events),
+            "events": list(self._event_log.events),
             "heartbeats": [],
             "states": list(self._changes),
             "outages": [],
@@ -109,7 +109,7 @@ class StoryBuilder:
     def _add_fault(self, action: str, nodes: list[str], line: int) -> Event:
         self._suspicions.clear()
         node = nodes[0] if len(nodes) == 1 else ""
-        event = self._journal.add(
+        event = self._event_log.add(
             "fault", node, action, major=True, action=action, line=line, nodes=nodes
         )
         self._causes.steps.append(event)
@@ -119,7 +119,7 @@ class StoryBuilder:
         """Record the event for a change of a process, which is a key of ``STATUS``."""
         status = STATUS[change]
         text = f"{name} {_VERBS[change]}" + (f" ({reason})" if reason else "")
-        event = self._journal.add("process", name, text, major=is_major, status=status)
+        event = self._event_log.add("process", name, text, major=is_major, status=status)
         self._causes.on_process(event)
         if status == "down":
             self._answers.pop(name, None)
@@ -130,7 +130,7 @@ class StoryBuilder:
         # A decision that was read from a log may be of a type that the narrator does not know.
         sentence = self._narrator.sentences.get(record["rule"], Sentence("")).given(numbers)
         repeats_election_won = numbers.get("reason") == "ELECTED"
-        event = self._journal.add(
+        event = self._event_log.add(
             "decision",
             name,
             f"{name} {record['text']}",
@@ -148,7 +148,7 @@ class StoryBuilder:
             self._add_source(event, Origin(*record["origin"]))
         self._track_suspicion(event)
         self._causes.on_decision(event, triggers, self._states[name])
-        cause = event if event["cause"] is None else self._journal.events[event["cause"]]
+        cause = event if event["cause"] is None else self._event_log.events[event["cause"]]
         if event["time"] - cause["time"] < sentence.note_after_ms * US_PER_MS:
             event.pop("note", None)
         return event
@@ -203,7 +203,7 @@ class StoryBuilder:
         gist = _gist(answer)
         if gist != by_group.get(answer["group"]):
             by_group[answer["group"]] = gist
-            self._journal.add(
+            self._event_log.add(
                 "why",
                 name,
                 text,
@@ -231,5 +231,5 @@ class StoryBuilder:
         if changed:
             known |= changed
             change = cast("State", changed)
-            self._changes.append({"time": self._journal.now_us, "node": name, "set": change})
+            self._changes.append({"time": self._event_log.now_us, "node": name, "set": change})
         return changed

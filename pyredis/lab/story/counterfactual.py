@@ -33,9 +33,9 @@ from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import KINDS, Runner
 from pyredis.lab.story.decisions import numbers_of, roles_of
+from pyredis.lab.story.event_log import SimEventLog
 from pyredis.lab.story.fates import FateRecorder
 from pyredis.lab.story.inference import is_suspicion, subject
-from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.queries import length_us
 from pyredis.lab.story.recorder import Recording, parts_of
 from pyredis.lab.story.summary import summarize
@@ -113,7 +113,7 @@ class _Trial(Simulation):
         """A ``salt`` other than 0 changes the seed of everything but the data nodes."""
         super().__init__(scenario, seed, _NoTrace(), KINDS[scenario.kind])
         self._narrator = KINDS[scenario.kind].narrator
-        self._names = Journal(self.network)
+        self._names = SimEventLog(self.network)
         self._times: dict[_Topic, list[int]] = defaultdict(list)
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
         self.network.on_send = self._on_send

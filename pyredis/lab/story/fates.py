@@ -15,8 +15,8 @@ from pyredis.lab.wording import counted
 if TYPE_CHECKING:
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.nodes.server import DataProgram, SimDataNode
+    from pyredis.lab.story.event_log import SimEventLog
     from pyredis.lab.story.format import DataChange, Event
-    from pyredis.lab.story.journal import Journal
 
 type _Hook = Callable[[SimDataNode], None]
 
@@ -44,11 +44,11 @@ class FateRecorder:
 
     def __init__(
         self,
-        journal: Journal,
+        event_log: SimEventLog,
         nodes: Collection[SimDataNode],
         clients: Collection[SimClient],
     ) -> None:
-        self._journal = journal
+        self._event_log = event_log
         self._nodes = {node.name: node for node in nodes}
         self._clients = clients
         self._held: dict[str, _Holdings] = {}  # by node, when it was last seen
@@ -85,7 +85,7 @@ class FateRecorder:
             if ledger != new.ledgers[client]
         }
         if any(gone.values()):
-            self.drops.append(Drop(node.name, self._journal.now_us, gone, event))
+            self.drops.append(Drop(node.name, self._event_log.now_us, gone, event))
 
     def _make_server(self, node: SimDataNode, make: Callable[[], DataProgram]) -> DataProgram:
         """Observe a new process from its beginning, since a start can keep a copy too."""
@@ -151,12 +151,12 @@ class FateRecorder:
         replication = node.parts.replication
         missing = self._missing(old, new)
         if replication.guard.state == "copying":
-            source = self._journal.named(replication.guard.take_back.taken_from)
+            source = self._event_log.named(replication.guard.take_back.taken_from)
             text = f"took its data back from {source}, and has {self._all(new)}"
             text += f"; that erased {missing}" if missing else ""
             self._note_drop(node, old, new, self._add(node, "taken-back", text, source=source))
         elif replication.address is not None and missing:
-            source = self._journal.host(*replication.address)
+            source = self._event_log.host(*replication.address)
             state = "" if new.keys else " which is empty,"
             text = f"replaced its data with that of {source},{state} and so erased {missing}"
             self._note_drop(node, old, new, self._add(node, "erased", text, source=source))
@@ -165,16 +165,16 @@ class FateRecorder:
         name = node.name
         cause = self._last_reason(name)
         text = f"{name} {text}"
-        event = self._journal.add(
+        event = self._event_log.add(
             "data", name, text, cause, major=True, change=change, fields=fields
         )
         # A batch that has an input ends with a sample, so the event's picture shows its result.
-        self._journal.inputs.setdefault(name, event["id"])
+        self._event_log.inputs.setdefault(name, event["id"])
         return event
 
     def _last_reason(self, name: str) -> int | None:
         """Return the ID of a server's last start, full sync, or request for its data."""
-        for event in self._journal.events[::-1]:
+        for event in self._event_log.events[::-1]:
             is_start = event.get("status") == "up" or event.get("name") == "GIVEBACK"
             if (is_start and event["node"] == name) or (
                 event.get("to") == name and event["name"] == "FULLRESYNC"

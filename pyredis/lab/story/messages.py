@@ -13,8 +13,8 @@ from pyredis.lab.run.narrator import Content, MessageReader, Narrator
 from pyredis.protocol.client.replies import Failure, Push, Reply, ReplyReader, show, text
 
 if TYPE_CHECKING:
+    from pyredis.lab.story.event_log import SimEventLog
     from pyredis.lab.story.format import Event, Heartbeats
-    from pyredis.lab.story.journal import Journal
     from pyredis.lab.story.syncs import SyncRecorder
     from pyredis.lab.world.network import Endpoint
 
@@ -78,15 +78,19 @@ class _Stream:
 
 
 class MessageRecorder:
-    """An observer of the network that adds messages to a journal."""
+    """An observer of the network that adds messages to an event log."""
 
     def __init__(
-        self, journal: Journal, clients: Collection[str], narrator: Narrator, syncs: SyncRecorder
+        self,
+        event_log: SimEventLog,
+        clients: Collection[str],
+        narrator: Narrator,
+        syncs: SyncRecorder,
     ) -> None:
         self._syncs = syncs
         self._narrator = narrator
         self.heartbeats: dict[tuple[str, str, str], Heartbeats] = {}
-        self._journal = journal
+        self._event_log = event_log
         self._clients = clients
         self._streams: dict[tuple[str, str], _Stream] = {}  # by connection and receiver
         self._last: dict[tuple[str, str, str], str] = {}  # by sender, receiver and topic
@@ -107,7 +111,7 @@ class MessageRecorder:
             return
         try:
             if stream.reader is not None:
-                for content in stream.reader.messages(data, receiver, self._journal):
+                for content in stream.reader.messages(data, receiver, self._event_log):
                     self._add(stream, content)
             elif endpoint.name.startswith(f"{sender}-"):  # The sender has opened the connection.
                 self._on_requests(stream, data)
@@ -122,7 +126,7 @@ class MessageRecorder:
         if stream is None:
             return
         stream.arrived_bytes += len(data)
-        now_us = self._journal.now_us
+        now_us = self._event_log.now_us
         while stream.in_flight and stream.in_flight[0].end_offset <= stream.arrived_bytes:
             message = stream.in_flight.popleft().message
             if isinstance(message, _Heartbeat):
@@ -130,7 +134,7 @@ class MessageRecorder:
                 series["delay"][at] = now_us - series["sent"][at]
             else:
                 message["arrived"] = now_us
-                self._journal.inputs[receiver] = message["id"]
+                self._event_log.inputs[receiver] = message["id"]
 
     def on_served(self, server: str, client: str) -> None:
         """Note an acknowledged write, so that the next error reply is recorded as an event."""
@@ -156,16 +160,16 @@ class MessageRecorder:
             {"from": stream.sender, "to": stream.receiver, "name": name, "sent": [], "delay": []},
         )
         heartbeat = _Heartbeat(series, len(series["sent"]))
-        series["sent"].append(self._journal.now_us)
+        series["sent"].append(self._event_log.now_us)
         series["delay"].append(-1)  # not delivered yet
         stream.in_flight.append(_InFlight(stream.sent_bytes, heartbeat))
 
     def _add_event(self, stream: _Stream, content: Content, request: int | None) -> int:
-        event = self._journal.add(
+        event = self._event_log.add(
             "message",
             stream.sender,
             f"{stream.sender} {content.description}",
-            cause=self._journal.contexts.get(stream.sender) if request is None else request,
+            cause=self._event_log.contexts.get(stream.sender) if request is None else request,
             major=content.is_major,
             to=stream.receiver,
             arrived=None,
@@ -189,7 +193,7 @@ class MessageRecorder:
                 event = self._add(stream, content)
                 stream.unanswered.append(_Request(content.name, event))
                 if content.is_major and event is not None:
-                    self._journal.orders[stream.sender] = event
+                    self._event_log.orders[stream.sender] = event
 
     def _request(self, argv: list[Any], stream: _Stream) -> Content:
         name = text(argv[0]).upper()
@@ -198,7 +202,7 @@ class MessageRecorder:
             name += " " + text(argv[1]).lower()
         elif stream.sender in self._clients and name not in ("ROLE", "WAIT"):
             return Content("write")
-        if content := self._narrator.request(name, argv, to, self._journal):
+        if content := self._narrator.request(name, argv, to, self._event_log):
             return content
         if name == "PSYNC":
             fields = {"replid": text(argv[1]), "offset": text(argv[2])}
@@ -234,7 +238,7 @@ class MessageRecorder:
         to = stream.receiver
         if isinstance(reply, Failure):
             kind = reply.partition(" ")[0]
-            error = self._journal.named(reply)
+            error = self._event_log.named(reply)
             if name == "PSYNC":
                 self._syncs.on_psync_error(stream.connection, error)
             if kind in REFUSALS or name in (*_ROLE_COMMANDS, "PSYNC"):
@@ -246,10 +250,10 @@ class MessageRecorder:
                     topic=kind,
                     is_major=is_major,
                 )
-        elif content := self._narrator.reply(name, reply, to, self._journal):
+        elif content := self._narrator.reply(name, reply, to, self._event_log):
             return content
         elif name == _GET_MASTER_ADDR and isinstance(reply, list):
-            primary = self._journal.host(text(reply[0]))
+            primary = self._event_log.host(text(reply[0]))
             return Content("reply", f"sent {to} to {primary}", {"primary": primary}, topic=name)
         elif name == "PSYNC":
             return self._sync_reply(text(reply), stream)

@@ -28,8 +28,8 @@ from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.data import DataSampler, acknowledgements, busy_with, client_state
 from pyredis.lab.story.decisions import to_record
+from pyredis.lab.story.event_log import SimEventLog
 from pyredis.lab.story.fates import FateRecorder
-from pyredis.lab.story.journal import Journal
 from pyredis.lab.story.losses import LossTracer, PathFinder, losses
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
@@ -150,12 +150,12 @@ class _Recorder(StoryBuilder):
 
     def __init__(self, run: Simulation) -> None:
         self._run = run
-        self._journal: Journal = Journal(run.network)
-        super().__init__(self._journal, run.scenario.kind, run.kind.narrator)
+        self._event_log: SimEventLog = SimEventLog(run.network)
+        super().__init__(self._event_log, run.scenario.kind, run.kind.narrator)
         replicating = run.nodes.values() if self._narrator.has_streams else ()
-        self._syncs = SyncRecorder(self._journal, replicating)
-        self._fates = FateRecorder(self._journal, replicating, run.clients.values())
-        self._messages = MessageRecorder(self._journal, run.clients, self._narrator, self._syncs)
+        self._syncs = SyncRecorder(self._event_log, replicating)
+        self._fates = FateRecorder(self._event_log, replicating, run.clients.values())
+        self._messages = MessageRecorder(self._event_log, run.clients, self._narrator, self._syncs)
         self._step_events: dict[Action, int] = {}  # the ID of each action's latest event
         self._data = DataSampler(run.clients.values(), has_streams=self._narrator.has_streams)
         self._data.show_keys(each.user.key for each in run.clients.values() if each.user)
@@ -184,7 +184,7 @@ class _Recorder(StoryBuilder):
         self._sample_data()
         if isinstance(action, Command):
             self._data.show_keys(action.argv[1:])
-            self._journal.inputs[event["node"]] = event["id"]
+            self._event_log.inputs[event["node"]] = event["id"]
 
     def after_step(self) -> None:
         """Record the state of the network, which only steps change."""
@@ -196,26 +196,26 @@ class _Recorder(StoryBuilder):
         if action.label or reply != "OK":
             name = action.name
             command = " ".join(action.argv)
-            reply = self._journal.named(reply)
+            reply = self._event_log.named(reply)
             text = f"{name} replied to {command}: {reply}"
             step = self._step_events.get(action)
-            self._journal.add("reply", name, text, step, major=True, command=command, reply=reply)
+            self._event_log.add("reply", name, text, step, major=True, command=command, reply=reply)
 
     def on_operator_command(self, action: Action, node: str, command: str) -> None:
         """Record a command sent to a node by an action such as ``reshard``."""
-        journal = self._journal
+        event_log = self._event_log
         # MIGRATE and CLUSTER MEET take an address as two words, but ``named`` looks for one.
-        command = journal.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
+        command = event_log.named(re.sub(r"([\d.]+) 6379", r"\1:6379", command))
         text = f"operator to {node}: {short_command([command])}"
         cause = self._step_events.get(action)
         is_major = "KEYSINSLOT" not in command
-        event = journal.add("command", node, text, cause, major=is_major, command=command)
-        journal.inputs[node] = event["id"]
+        event = event_log.add("command", node, text, cause, major=is_major, command=command)
+        event_log.inputs[node] = event["id"]
 
     def _on_send(self, endpoint: Endpoint, data: bytes) -> None:
-        last_major_us = self._journal.last_major_us
+        last_major_us = self._event_log.last_major_us
         self._messages.on_send(endpoint, data)
-        if self._journal.last_major_us != last_major_us:  # It may be sent after its node's batch.
+        if self._event_log.last_major_us != last_major_us:  # It may be sent after its node's batch.
             self._sample_data()
 
     def _on_record(self, record: Record) -> None:
@@ -226,7 +226,7 @@ class _Recorder(StoryBuilder):
                 self._on_served(self._run.clients[client])
             case ["lock", client, until_us]:
                 text = f"{client} took the lock, and holds it until {seconds(until_us)}"
-                self._journal.add("lock", client, text, major=True, until=until_us)
+                self._event_log.add("lock", client, text, major=True, until=until_us)
             case ["down", name, reason]:
                 self._on_exit(name, reason)
             case ["up" | "pause" | "resume" as change, name, *_]:
@@ -255,7 +255,7 @@ class _Recorder(StoryBuilder):
     def _set_status(self, name: str, status: ProcessStatus) -> None:
         self._update_state(name, {"status": status})
         self._next_sample_us.pop(name, None)
-        self._journal.inputs.pop(name, None)
+        self._event_log.inputs.pop(name, None)
 
     # Nodes
 
@@ -263,29 +263,32 @@ class _Recorder(StoryBuilder):
         """Record what a node has done in one batch. ``previous`` is the hook that this replaced."""
         if previous is not None:
             previous(node)
-        journal = self._journal
+        event_log = self._event_log
         name = node.name
         if node_id := self._narrator.node_id(parts_of(node)):
-            journal.ids[node_id] = name
-        if name in journal.orders:  # A later decision follows the command that the node has sent.
-            self._causes.by_node[name].append(journal.events[journal.orders.pop(name)])
+            event_log.ids[node_id] = name
+        if name in event_log.orders:  # A later decision follows the command that the node has sent.
+            self._causes.by_node[name].append(event_log.events[event_log.orders.pop(name)])
 
-        triggers = [journal.inputs.pop(name)] if name in journal.inputs else []  # the latest first
+        # The latest trigger comes first.
+        triggers = [event_log.inputs.pop(name)] if name in event_log.inputs else []
         decisions = node.decisions[self._decided[name] :]
         for _, decision in decisions:
-            event = self._add_decision(name, to_record(decision, self._narrator, journal), triggers)
+            event = self._add_decision(
+                name, to_record(decision, self._narrator, event_log), triggers
+            )
             triggers.insert(0, event["id"])
         self._decided[name] = len(node.decisions)
-        journal.contexts[name] = triggers[0] if triggers else self._last_event(name)
+        event_log.contexts[name] = triggers[0] if triggers else self._last_event(name)
 
         self._update_state(name, self._syncs.on_batch(name))
         self._fates.look_at(name)
         has_loaded = name in self._run.nodes and self._note_busy(self._run.nodes[name])
-        if triggers or journal.now_us >= self._next_sample_us.get(name, 0):
+        if triggers or event_log.now_us >= self._next_sample_us.get(name, 0):
             self._sample_state(node, has_decided=bool(decisions))
         # A reader stops at major events, so their pictures must be exact.
-        is_shown = journal.last_major_us == journal.now_us
-        if triggers or has_loaded or is_shown or journal.now_us >= self._next_data_us:
+        is_shown = event_log.last_major_us == event_log.now_us
+        if triggers or has_loaded or is_shown or event_log.now_us >= self._next_data_us:
             self._sample_data()
         elif not self._run.clients and name in self._run.nodes:
             # Without clients, data change so rarely that every change is recorded.
@@ -300,7 +303,7 @@ class _Recorder(StoryBuilder):
 
     def _sample_state(self, node: SimNode, *, has_decided: bool) -> None:
         name = node.name
-        self._next_sample_us[name] = self._journal.now_us + self._narrator.sample_us
+        self._next_sample_us[name] = self._event_log.now_us + self._narrator.sample_us
         state = self._node_state(node)
         state.pop("offset", None)  # The offsets of all nodes are sampled together.
         changed = self._update_state(name, state)
@@ -309,17 +312,20 @@ class _Recorder(StoryBuilder):
         # WHY is expensive, so it is not asked while the node's view is stable.
         has_just_started = name not in self._answers
         if changed or has_decided or has_just_started or _is_answer_volatile(self._states[name]):
-            for answer in self._narrator.answers(parts_of(node), node.clock, self._journal):
+            for answer in self._narrator.answers(parts_of(node), node.clock, self._event_log):
                 self._add_answer(name, answer)
 
     def _sample_data(self) -> None:
-        self._next_data_us = self._journal.now_us + _SAMPLE_US
+        self._next_data_us = self._event_log.now_us + _SAMPLE_US
         booted = (node for name, node in self._run.nodes.items() if name in self._states)
         for name, state in self._data.samples(booted):
             self._update_state(name, state)
         for name, client in self._run.clients.items():
-            self._update_state(name, client_state(client, self._journal.now_us))
-        if self._run.scenario.is_cluster and self._journal.last_major_us == self._journal.now_us:
+            self._update_state(name, client_state(client, self._event_log.now_us))
+        if (
+            self._run.scenario.is_cluster
+            and self._event_log.last_major_us == self._event_log.now_us
+        ):
             self._sample_epochs()
 
     def _sample_epochs(self) -> None:
@@ -329,7 +335,7 @@ class _Recorder(StoryBuilder):
                 self._update_state(name, {"epoch": self._node_state(node)["epoch"]})
 
     def _node_state(self, node: SimNode) -> State:
-        return self._narrator.state(parts_of(node), node.clock, self._journal)
+        return self._narrator.state(parts_of(node), node.clock, self._event_log)
 
     # The result
 

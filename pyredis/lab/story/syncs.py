@@ -25,7 +25,7 @@ from pyredis.replication.replica import State as Link
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
     from pyredis.lab.nodes.server import SimDataNode
-    from pyredis.lab.story.journal import Journal
+    from pyredis.lab.story.event_log import SimEventLog
 
 _UNUSABLE_SNAPSHOT: Final = "the snapshot could not be used"  # Only the log has the details.
 _NOT_READY: Final = ("NOMASTERLINK", "LOADING")  # the errors after which a replica tries again
@@ -66,8 +66,8 @@ class _Process:
 class SyncRecorder:
     """An observer of the data nodes' replication. It adds events of the type "link"."""
 
-    def __init__(self, journal: Journal, nodes: Collection[SimDataNode]) -> None:
-        self._journal = journal
+    def __init__(self, event_log: SimEventLog, nodes: Collection[SimDataNode]) -> None:
+        self._event_log = event_log
         self._nodes = {node.name: node for node in nodes}
         self._processes: dict[str, _Process] = {}  # by node
         self._requests: dict[str, _Psync] = {}  # by connection
@@ -138,7 +138,7 @@ class SyncRecorder:
         if request is not None and request.error:
             text = f"{node.name} got a full sync from {self._primary_of(node)} with SYNC"
             text += f", since PSYNC was refused: {request.error}"
-            self._journal.add("link", node.name, text, major=True)
+            self._event_log.add("link", node.name, text, major=True)
         handle(start)
 
     # Failures
@@ -159,28 +159,28 @@ class SyncRecorder:
         if code in _NOT_READY:  # The replica's own words are those of its log.
             reason = f"the primary was not ready ({why})"
             process.psync = None
-        process.link_error = self._journal.named(_first_sentence(reason))
+        process.link_error = self._event_log.named(_first_sentence(reason))
         # A link that breaks, or a primary that cannot be reached, is the plain effect of a step.
         has_connected = node.parts.replication.replica.address is not None
         has_broken = process.was_link_up or reason in (CLOSED, RESET, TIMED_OUT)
         if has_connected and not has_broken:
             text = f"{node.name} could not sync with {self._primary_of(node)}: {process.link_error}"
-            self._journal.add("link", node.name, text, major=text != process.last_event)
+            self._event_log.add("link", node.name, text, major=text != process.last_event)
             process.last_event = text
 
     def _on_disconnect(self, node: SimDataNode, session: Session) -> None:
         """Record why a primary has closed the connection of a replica, which is not told why."""
         if session.replica is None or not session.closing:
             return
-        replica = self._journal.named(node.parts.replication.primary.replica_state(session).name)
+        replica = self._event_log.named(node.parts.replication.primary.replica_state(session).name)
         warning = _current_warning(node)
         for part, reason in _DROPS.items():
             if part in warning:
                 text = f"{node.name} disconnected its replica {replica}: {reason}"
-                self._journal.add("link", node.name, text, major=True)
+                self._event_log.add("link", node.name, text, major=True)
 
     def _primary_of(self, node: SimDataNode) -> str:
-        return self._journal.host(node.parts.replication.replica.host)
+        return self._event_log.host(node.parts.replication.replica.host)
 
 
 def _handicap(node: SimDataNode) -> str:

@@ -50,7 +50,7 @@ class Report(NamedTuple):
 
 @dataclass
 class Directory:
-    """The names of the nodes. It implements ``journal.Names``."""
+    """The names of the nodes. It implements ``Names``."""
 
     addresses: dict[str, str] = field(default_factory=dict)  # by ``host:port``
     ids: dict[str, str] = field(default_factory=dict)

@@ -45,7 +45,7 @@ class _Write(NamedTuple):
         return (argv for argv in iter(reader.next, None) if argv != [b"EXEC"])
 
 
-class _Journal:
+class _WriteLog:
     """A feed that notes the writes since a snapshot."""
 
     kind: FeedKind = "aof"  # so that it gets no PUBLISH
@@ -77,8 +77,8 @@ class Checkpoint:
     def __init__(self, node: InProcessNode) -> None:
         self._node = node
         self._config_text = node.config_text
-        self._journal = _Journal()
-        self._engine: Engine | None = None  # whose writes the journal has; a restart replaces it
+        self._write_log = _WriteLog()
+        self._engine: Engine | None = None  # whose writes the log has; a restart replaces it
         self._snapshot = b""
         self._scripts: set[bytes] = set()
         self._setup = self._setup_before_keeping = self._current_setup()
@@ -90,22 +90,22 @@ class Checkpoint:
 
     def save(self) -> None:
         """Replace the saved state with the present one, and clear the node's records."""
-        if self._journal.kept_writes or self._has_data_changed():
+        if self._write_log.kept_writes or self._has_data_changed():
             self._snapshot = b"".join(self._parts.saver.chunks(lambda keys: None))
         self._scripts = self._current_scripts()
         self._setup = self._current_setup()
-        self._journal.kept_writes.clear()
+        self._write_log.kept_writes.clear()
         self._forget_changes()
 
     def begin_keeping(self) -> None:
         """Add all changes to the saved state, from now until ``end_keeping``."""
-        self._attach_journal()
-        self._journal.is_keeping = True
+        self._attach_write_log()
+        self._write_log.is_keeping = True
         self._setup_before_keeping = self._current_setup()
 
     def end_keeping(self) -> None:
         """End what ``begin_keeping`` has begun."""
-        self._journal.is_keeping = False
+        self._write_log.is_keeping = False
         before, after = self._setup_before_keeping, self._current_setup()
         self._setup.settings.update(_changed(before.settings, after.settings))
         self._setup.files.update(_changed(before.files, after.files))
@@ -123,7 +123,7 @@ class Checkpoint:
         if self._needs_restart():
             changes.append("whatever needed a restart, which has closed all connections")
         all_keys: set[bytes] = set()
-        for write in self._journal.first_writes:
+        for write in self._write_log.first_writes:
             for argv in write.requests():
                 entry = self._node.engine.table.find_propagated(argv)
                 assert entry is not None
@@ -179,10 +179,10 @@ class Checkpoint:
     def _has_data_changed(self) -> bool:
         engine = self._node.engine
         # A restart, a full synchronization and DEBUG change data without telling the feeds.
-        is_journal_complete = (
+        is_log_complete = (
             engine is self._engine and engine.role == "master" and self._node.is_intact()
         )
-        return bool(self._journal.first_writes) or not is_journal_complete
+        return bool(self._write_log.first_writes) or not is_log_complete
 
     def _needs_restart(self) -> bool:
         node = self._node
@@ -190,15 +190,15 @@ class Checkpoint:
         return has_hidden_changes or node.engine is not self._engine or not node.is_running
 
     def _forget_changes(self) -> None:
-        self._attach_journal()
+        self._attach_write_log()
         self._engine = self._node.engine
-        self._journal.first_writes.clear()
+        self._write_log.first_writes.clear()
         self._node.clear_records()
 
-    def _attach_journal(self) -> None:
+    def _attach_write_log(self) -> None:
         engine = self._node.engine
-        if self._journal not in engine.feeds:
-            engine.feeds.append(self._journal)
+        if self._write_log not in engine.feeds:
+            engine.feeds.append(self._write_log)
             engine.update_observers()
 
     def _current_scripts(self) -> set[bytes]:
@@ -235,7 +235,7 @@ class Checkpoint:
             reload_snapshot(self._parts, save=False)
         except Error:
             raise UsageError(f"The saved data cannot be loaded: {self._node.log[-1]}") from None
-        self._node.execute_privileged(_encoded_requests(self._journal.kept_writes))
+        self._node.execute_privileged(_encoded_requests(self._write_log.kept_writes))
 
 
 def _changed[K, V](old: dict[K, V], new: dict[K, V]) -> dict[K, V]:

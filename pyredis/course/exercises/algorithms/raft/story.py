@@ -21,7 +21,7 @@ from pyredis.course.exercises.algorithms.raft.step import Step
 from pyredis.lab.raft.narrator import message_fields, rules_state
 from pyredis.lab.story.builder import StoryBuilder
 from pyredis.lab.story.decisions import to_record
-from pyredis.lab.story.journal import EventLog
+from pyredis.lab.story.event_log import EventLog
 from pyredis.lab.story.summary import note
 from pyredis.lab.world.world import US_PER_MS
 from pyredis.raft import actions
@@ -147,7 +147,7 @@ class _RunStoryBuilder(StoryBuilder):
     def _send(self, envelope: _Envelope, cause: int | None) -> None:
         sender, receiver = _NAMES.named(envelope.sender), _NAMES.named(envelope.receiver)
         message = envelope.message
-        event = self._journal.add(
+        event = self._event_log.add(
             "message",
             sender,
             f"{sender} sent {receiver} {_brief(message)}",

@@ -55,7 +55,7 @@ class EventLog:
         return event
 
 
-class Journal(EventLog):
+class SimEventLog(EventLog):
     """The events of a simulation, and for each node the event that causes its next action.
 
     It implements ``Names``.
