@@ -4,7 +4,7 @@
     python -m compat.exchange --reference PATH     another redis-server binary
 
 Each server in turn gets the same writes. Its data then reaches the other one by DUMP and RESTORE,
-full synchronization, the replication stream, an RDB file and an AOF, and must keep its digest and
+full sync, the replication stream, an RDB file and an AOF, and must keep its digest and
 the state that a digest leaves out. Last, Redis must find the nearest neighbors in a graph that
 pyredis has built.
 """
@@ -105,7 +105,7 @@ def transfers(sender: local.Program, receiver: local.Program) -> Iterator[tuple[
 
         second.call("FLUSHALL")
         second.call("REPLICAOF", local.HOST, source.port)
-        for how, seed in (("full synchronization", 0), ("replication stream", 2)):
+        for how, seed in (("full sync", 0), ("replication stream", 2)):
             _call_all(first, writes(seed, updates) if seed else iter([("SET", "marker", 1)]))
             local.wait_until(lambda: second.info()["master_link_status"] == "up", _TIMEOUT_S, how)
             first.call("WAIT", 1, int(_TIMEOUT_S * 1000))

@@ -201,7 +201,7 @@ def transfers(
         second("FLUSHALL")
         second("REPLICAOF", local.HOST, source.port)
         local.wait_until(lambda: _info(second, "master_link_status") == "up", _TIMEOUT_S, "link")
-        yield "full synchronization", _replies(second, READS) == data
+        yield "full sync", _replies(second, READS) == data
         _replies(first, requests(TYPES, 1000, seed + 1, decay="0.9"))
         first("WAIT", 1, int(_TIMEOUT_S * 1000))
         is_equal = _replies(second, READS) == _replies(first, READS)

@@ -135,7 +135,7 @@ def save(run: Run, size: int) -> Cost:
     return run.commands([["SAVE"]], mixed_keys(run.rng, size))
 
 
-@row("full synchronization of a replica, {} keys", *_KEYS)
+@row("full sync of a replica, {} keys", *_KEYS)
 def full_synchronization(run: Run, size: int) -> Cost:
     def synchronize(primary: Server, target: Target) -> float:
         with run.server(target) as replica:

@@ -195,7 +195,7 @@ def lose_and_stop_primaries(cluster: Deployment, proxy: Service | None = None) -
     first.start()
     wait_for_cluster(cluster)
     passed(f"{first.host} is killed and replaced, and returns")
-    # After a full synchronization the replica rewrites its AOF, and cannot take over until then.
+    # After a full sync the replica rewrites its AOF, and cannot take over until then.
     with Client(second.target) as client:
         replies = client.pipeline([("SET", key, "kept"), ("WAITAOF", 0, 1, 20_000)])
         require(replies[1][1] == 1, "the replica's AOF is complete")

@@ -177,7 +177,7 @@ def is_converged(nodes: Sequence[Process | Client]) -> bool:
             return False
         return all(is_served(node) and is_synced(node) for node in nodes)
     except ResponseError as error:
-        if error.reply.startswith("LOADING"):  # a replica is loading a full synchronization
+        if error.reply.startswith("LOADING"):  # a replica is loading a full sync
             return False
         raise
 

@@ -44,7 +44,7 @@ wrong: config n1: hz [10..20 by 10]
 """
 # The lesson that introduces each term
 TERMS = {
-    r"partial sync|full sync|backlog": 2,
+    r"partial resync|full sync|backlog": 2,
     r"\bWAIT\b|confirmed": 3,
     r"Sentinel": 5,
     r"epoch|SENTINEL FAILOVER": 8,

@@ -143,7 +143,7 @@ def test_a_primary_that_is_down_refuses_nobody() -> None:
 
 
 def test_the_reason_is_that_of_a_changed_rule(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert "began a partial sync of n2\n" in summary(story_of(CUT))
+    assert "began a partial resync of n2\n" in summary(story_of(CUT))
     calls = []
 
     def refuse(*arguments: object) -> Refusal:

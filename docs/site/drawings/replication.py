@@ -42,7 +42,7 @@ def backlog() -> Picture:
         state = run.state("n1", request["arrived"])
         asked, first, last = int(request["fields"]["offset"]), state["backlog"], state["offset"]
         asked_x, first_x, last_x = (MARGIN + 590 * at / longest for at in (asked, first, last))
-        tone, result = ("green", "partial resync") if asked >= first else ("red", "full resync")
+        tone, result = ("green", "partial resync") if asked >= first else ("red", "full sync")
         title = f"The stream of n1 at {seconds(request['arrived'])}"
         picture.text(MARGIN, top + 10, title, "plain", "start", "bold")
         picture.box(MARGIN, top + 46, first_x - MARGIN, 32, "muted", "dropped", "flat")
@@ -63,7 +63,7 @@ def fork() -> Picture:
     old_id, shared = states["n2"]["fork"]
     scale = 370 / max(state["offset"] for state in states.values())
     fork_x = 50 + scale * shared
-    verdicts = {"n1": "past the fork: full resync", "n2": "the new primary", "n3": "partial resync"}
+    verdicts = {"n1": "past the fork: full sync", "n2": "the new primary", "n3": "partial resync"}
     for row, (node, state) in enumerate(states.items()):
         y, end_x = 50 + 54 * row, 50 + scale * state["offset"]
         picture.text(40, y + 16, node, anchor="end", style="bold")

@@ -286,7 +286,7 @@ _ALL_RULES: Final = (
     Rule(
         history.ReplicationHistory.why_no_partial_resync,
         places=[history.ReplicationHistory],
-        summary="Decide whether a primary answers PSYNC with a partial resynchronization.",
+        summary="Decide whether a primary answers PSYNC with a partial resync.",
         inputs={
             "replid": 'The replication ID in the request; "?" if the replica has none.',
             "offset": "The offset of the first byte that the replica needs.",

@@ -165,7 +165,7 @@ class FullSyncCheck:
         self._granted.pop(node.name, None)
 
     def check(self, node: SimDataNode) -> None:
-        """Check that a partial resynchronization was impossible for each full sync just granted."""
+        """Check that a partial resync was impossible for each full sync just granted."""
         primary = node.parts.replication.primary
         if primary.full_syncs == self._granted.get(node.name, 0):
             return
@@ -200,7 +200,7 @@ def comparable(parts: Parts) -> bool:
 
 
 def _could_continue(replica: SimDataNode, primary: SimDataNode) -> bool:
-    """Return whether a partial resynchronization could bring a replica up to date."""
+    """Return whether a partial resync could bring a replica up to date."""
     state = replica.parts.replication
     backlog = primary.parts.replication.primary.backlog
     if not state.has_history or state.divergence.is_detected or backlog is None:

@@ -46,7 +46,7 @@ class RestartCheck:
         self._copied: dict[str, int] = {}  # by server: the last incarnation that got a full sync
 
     def on_copy(self, node: SimDataNode) -> None:
-        """Record that a replica has completed a full synchronization."""
+        """Record that a replica has completed a full sync."""
         self._copied[node.name] = node.incarnation
 
     def on_end(self, node: SimDataNode) -> None:

@@ -268,8 +268,8 @@ class MessageRecorder:
             description = f"asked {stream.receiver} for the data that it had lost (startup-guard)"
             terms = {"startup-guard": "startup-guard"}
             return Content(kind, description, {"reply": reply}, is_major=True, terms=terms)
-        sync = "partial" if kind == "CONTINUE" else "full"
-        description = f"began a {sync} sync of {stream.receiver}"
+        sync = "partial resync" if kind == "CONTINUE" else "full sync"
+        description = f"began a {sync} of {stream.receiver}"
         reason = self._syncs.take_reason(stream.connection)
         if reason and sync == "full":
             description += f": {reason}"

@@ -189,7 +189,7 @@ class GroupNode(ServerHandle):
         own, other = self._node.parts, primary._node.parts
         assert isinstance(own, DataNode)
         assert isinstance(other, DataNode)
-        # After a full synchronization, the link is up before the primary starts the stream.
+        # After a full sync, the link is up before the primary starts the stream.
         is_streaming = own.replication.link_up and all(
             each.phase is Phase.ONLINE and not each.starts_on_ack
             for each in other.replication.primary.replicas.values()

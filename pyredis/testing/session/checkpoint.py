@@ -178,7 +178,7 @@ class Checkpoint:
 
     def _has_data_changed(self) -> bool:
         engine = self._node.engine
-        # A restart, a full synchronization and DEBUG change data without telling the feeds.
+        # A restart, a full sync and DEBUG change data without telling the feeds.
         is_log_complete = (
             engine is self._engine and engine.role == "master" and self._node.is_intact()
         )

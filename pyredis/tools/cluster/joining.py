@@ -51,7 +51,7 @@ def wait_for(condition: Callable[[], bool], timeout_s: float, what: str) -> None
         try:
             return condition()
         except ResponseError as error:
-            if error.reply.startswith("LOADING"):  # a replica is loading a full synchronization
+            if error.reply.startswith("LOADING"):  # a replica is loading a full sync
                 return False
             raise
 

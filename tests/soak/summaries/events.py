@@ -56,7 +56,7 @@ _DECISIONS = (
 )
 # A sentence about a message, and what its bytes must contain
 _MESSAGES = (
-    (r"began a partial sync of (\w+)", "+CONTINUE"),
+    (r"began a partial resync of (\w+)", "+CONTINUE"),
     (r"sent (?:SLAVEOF|REPLICAOF) NO ONE to (\w+)", "NO\r\n$3\r\nONE"),
     (r"told (\w+) that its log had gone back", "Rejoin"),
     (r"asked (\w+) to take over", "TimeoutNow"),

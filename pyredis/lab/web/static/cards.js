@@ -168,7 +168,7 @@ function fateTag(fates) {
   const { change, fields } = fates.findLast((each) => each.change !== "kept") ?? {};
   const tags = {
     incomplete: [fields?.is_empty ? "came back empty" : "came back incomplete"],
-    erased: ["data erased", "full-resync"],
+    erased: ["data erased", "full-sync"],
     replayed: ["journal replayed", "journal"],
     "taken-back": ["data taken back", "startup-guard"],
   };
