@@ -139,7 +139,7 @@ class Checkers(CommonCheckers):
             self.checks_made["wait"] += 1
         lost = self._lost_replicas(self._nodes[node])
         ever_on = self._copies.ever_on(client.name, number)
-        holding = [
+        holders = [
             name
             for name, each in self._nodes.items()
             if name != node
@@ -150,12 +150,12 @@ class Checkers(CommonCheckers):
         ]
         if node in ever_on and not self._holds(self._nodes[node], client, number):
             beyond = self._replicas_beyond(client.ledger.acknowledged[number])
-            holding = sorted({*beyond, *lost.intersection(ever_on)})
-        if count > len(holding):
+            holders = sorted({*beyond, *lost.intersection(ever_on)})
+        if count > len(holders):
             self.fail(
                 "wait",
                 f"{node} replied to {client.name} that {count} replicas have write {number}; "
-                f"replicas that have it: {', '.join(holding) or 'none'}",
+                f"replicas that have it: {', '.join(holders) or 'none'}",
             )
 
     def _replicas_beyond(self, reply: ReplyPosition) -> list[str]:

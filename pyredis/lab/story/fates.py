@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 type _Hook = Callable[[SimDataNode], None]
 
 
-class _Holdings(NamedTuple):
+class _Contents(NamedTuple):
     """What a server has in memory."""
 
     keys: int
@@ -51,7 +51,7 @@ class FateRecorder:
         self._event_log = event_log
         self._nodes = {node.name: node for node in nodes}
         self._clients = clients
-        self._held: dict[str, _Holdings] = {}  # by node, when it was last seen
+        self._held: dict[str, _Contents] = {}  # by node, when it was last seen
         self.drops: list[Drop] = []
         for node in nodes:
             node.on_ready = partial(self._observe, self._on_ready, node.on_ready)
@@ -63,7 +63,7 @@ class FateRecorder:
         node = self._nodes.get(name)
         if node is not None and node.parts.loader.loading is None:
             old = self._held.get(name)
-            new = self._held[name] = self._holdings(node)
+            new = self._held[name] = self._contents(node)
             # A replica that deletes writes only follows its primary, whose drop has the event.
             if old is not None and node.is_primary and new.ledgers != old.ledgers:
                 self._note_drop(node, old, new, None)
@@ -77,7 +77,7 @@ class FateRecorder:
         ]
 
     def _note_drop(
-        self, node: SimDataNode, old: _Holdings, new: _Holdings, event: Event | None
+        self, node: SimDataNode, old: _Contents, new: _Contents, event: Event | None
     ) -> None:
         gone = {
             client: from_ledger(ledger) & ~from_ledger(new.ledgers[client])
@@ -106,7 +106,7 @@ class FateRecorder:
 
     def _observe(
         self,
-        compare: Callable[[SimDataNode, _Holdings, _Holdings], None],
+        compare: Callable[[SimDataNode, _Contents, _Contents], None],
         previous: _Hook | None,
         node: SimDataNode,
     ) -> None:
@@ -114,11 +114,11 @@ class FateRecorder:
         if previous is not None:
             previous(node)
         old = self._held.get(node.name)
-        new = self._held[node.name] = self._holdings(node)
+        new = self._held[node.name] = self._contents(node)
         if old is not None:
             compare(node, old, new)
 
-    def _on_ready(self, node: SimDataNode, old: _Holdings, new: _Holdings) -> None:
+    def _on_ready(self, node: SimDataNode, old: _Contents, new: _Contents) -> None:
         if "journal" in node.parts.loader.sources:
             text = "replayed its journal, the writes since its last snapshot"
             event = self._add(node, "replayed", f"{text}, and has {self._all(new)}")
@@ -130,7 +130,7 @@ class FateRecorder:
                 node, old, new, self._add(node, "incomplete", text, is_empty=not new.keys)
             )
 
-    def _why_incomplete(self, node: SimDataNode, old: _Holdings) -> str:
+    def _why_incomplete(self, node: SimDataNode, old: _Contents) -> str:
         """Return why a server that has just loaded its files lacks some of its ``old`` data."""
         config = node.engine.config
         if node.disk is not old.disk:
@@ -147,7 +147,7 @@ class FateRecorder:
             return "its last snapshot was too old"
         return "it had not saved a snapshot yet" if config.save else "it saves nothing to disk"
 
-    def _on_copy(self, node: SimDataNode, old: _Holdings, new: _Holdings) -> None:
+    def _on_copy(self, node: SimDataNode, old: _Contents, new: _Contents) -> None:
         replication = node.parts.replication
         missing = self._missing(old, new)
         if replication.guard.state == "copying":
@@ -182,25 +182,25 @@ class FateRecorder:
                 return event["id"]
         return None
 
-    def _holdings(self, node: SimDataNode) -> _Holdings:
+    def _contents(self, node: SimDataNode) -> _Contents:
         dbs = node.engine.ks.dbs
         data = dbs[0].data
         ledgers = {each.name: bitmap(data.get(each.ledger.key, b"")) for each in self._clients}
         has_journal = node.parts.loader.files.journal.status == "on"
-        return _Holdings(sum(len(db.data) for db in dbs), ledgers, has_journal, node.disk)
+        return _Contents(sum(len(db.data) for db in dbs), ledgers, has_journal, node.disk)
 
-    def _writes(self, holdings: _Holdings) -> Writes:
+    def _writes(self, contents: _Contents) -> Writes:
         return {
-            each.name: from_ledger(holdings.ledgers[each.name]) & each.ledger.acknowledged_set
+            each.name: from_ledger(contents.ledgers[each.name]) & each.ledger.acknowledged_set
             for each in self._clients
         }
 
-    def _all(self, holdings: _Holdings) -> str:
+    def _all(self, contents: _Contents) -> str:
         """Return in words how much a server holds."""
-        total = sum(each.bit_count() for each in self._writes(holdings).values())
-        return counted(total, "acknowledged write") if total else counted(holdings.keys, "key")
+        total = sum(each.bit_count() for each in self._writes(contents).values())
+        return counted(total, "acknowledged write") if total else counted(contents.keys, "key")
 
-    def _missing(self, old: _Holdings, new: _Holdings) -> str:
+    def _missing(self, old: _Contents, new: _Contents) -> str:
         """Return in words what ``old`` has and ``new`` lacks, or "" if nothing is known to be.
 
         Fewer keys prove no loss, since keys expire and are deleted. So they count only if all go.
