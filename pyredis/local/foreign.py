@@ -20,13 +20,13 @@ def bus_options(node: NodeSpec) -> tuple[str, ...]:
     """
     lines = [line.lower() for line in node.directives]
     is_decided = "tls-cluster yes" in lines or any(_BUS_PROTECTION in line for line in lines)
-    if "cluster-enabled yes" not in lines or is_decided or _is_ours(node.program):
+    if "cluster-enabled yes" not in lines or is_decided or _is_pyredis(node.program):
         return ()
     is_protected = _redis_version(node.program) >= _BUS_PROTECTED_SINCE
     return (f"--{_BUS_PROTECTION}", "no") if is_protected else ()
 
 
-def _is_ours(program: Program) -> bool:
+def _is_pyredis(program: Program) -> bool:
     """Return whether a program is pyredis or one of its modules, whose start would take long."""
     return " ".join(program).startswith(" ".join(PYREDIS))
 

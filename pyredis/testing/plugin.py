@@ -117,8 +117,10 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     marked = [item for item in items if item.get_closest_marker("pyredis_fault_search")]
     if marked:
         plugins = load("pyredis.testing.fault_search.plugin")
-        is_ours = config.getoption("pyredis_url") is None
-        config.pluginmanager.register(plugins.FaultSearch() if is_ours else plugins.NoFaultSearch())
+        is_in_process = config.getoption("pyredis_url") is None
+        config.pluginmanager.register(
+            plugins.FaultSearch() if is_in_process else plugins.NoFaultSearch()
+        )
     elif config.getoption("pyredis_fault") is not None:
         raise pytest.UsageError("--pyredis-fault needs a test that is marked pyredis_fault_search.")
 

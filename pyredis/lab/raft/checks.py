@@ -283,9 +283,9 @@ class Liveness:
             not network.settings.loss_ppm
             and network.settings.delay_max_us < min(timeouts_us) / _DELAYS_PER_TIMEOUT
         )
-        is_whole = not any(each.is_faulty for each in network.routes.values())
+        is_connected = not any(each.is_faulty for each in network.routes.values())
         able = [each for each in _running(members) if _can_take_part(each)]
-        if is_calm and is_fast and is_whole and 2 * len(able) > len(members):
+        if is_calm and is_fast and is_connected and 2 * len(able) > len(members):
             self._checkers.checks_made["liveness"] += 1
             if not any(each.service.machine.leading_term for each in _running(members)):
                 self._checkers.fail("liveness", "a majority is connected, but has no leader")

@@ -61,8 +61,10 @@ def milestones(events: Iterable[Event], primary: str, group: str) -> list[Event]
         phase = event.get("phase", "")
         its_group = event.get("numbers", {}).get("group", "")
         # A decision that names no node continues the failover of its group, if that is known.
-        is_ours = event["subject"] == primary if "subject" in event else bool(group or reached)
-        if not is_ours or group not in ("", its_group):
+        is_about_primary = (
+            event["subject"] == primary if "subject" in event else bool(group or reached)
+        )
+        if not is_about_primary or group not in ("", its_group):
             continue
         if phase == "agree" and found and not reached:
             continue  # A late agreement is about the old primary: nobody suspects its successor.

@@ -60,8 +60,8 @@ def run(plan: Plan) -> int:
 def _warn_of_other_server(layout: Layout) -> None:
     if control.enclosing():
         return  # That server belongs to an enclosing ``pyredis up``, or that one has warned of it.
-    is_ours = any(node.port == DEFAULT_PORT for node in layout.nodes)
-    if not is_ours and (address := localhost_in_use(DEFAULT_PORT)):
+    has_default_port = any(node.port == DEFAULT_PORT for node in layout.nodes)
+    if not has_default_port and (address := localhost_in_use(DEFAULT_PORT)):
         print(
             f"pyredis up: another server listens on {address}, and clients that ignore REDIS_URL "
             f"will use that one. For such clients, stop it and add --port {DEFAULT_PORT}.",
