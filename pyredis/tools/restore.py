@@ -37,14 +37,14 @@ or to change the members. FOLDER must not exist yet, and gets a subfolder for ea
 _GROUP_ID_BYTES: Final = 6
 
 
-class Origin(NamedTuple):
+class LoadedData(NamedTuple):
     """Loaded data, with sentences about the writes that it may lack."""
 
     source: bootstrap.Source
     caveats: list[str]
 
 
-def _read(path: Path, config: Config) -> Origin:
+def _read(path: Path, config: Config) -> LoadedData:
     """Load the data at a path. Raises FolderError, LoadError or OSError."""
     if not path.is_dir():
         return _read_file(path, config)
@@ -61,7 +61,7 @@ def _read(path: Path, config: Config) -> Origin:
     return _read_file(path / config.dbfilename, config)
 
 
-def _read_file(path: Path, config: Config) -> Origin:
+def _read_file(path: Path, config: Config) -> LoadedData:
     with contextlib.closing(FileInput(str(path))) as file:
         source = bootstrap.load_rdb(file, config, SystemClock())
     when = ""
@@ -73,17 +73,17 @@ def _read_file(path: Path, config: Config) -> Origin:
     member_dir = folder.parent if folder.name == RAFT_FOLDER else folder
     if (member_dir / RAFT_FOLDER / LOG).exists():
         caveats.append(f"The member's log has these writes. To keep them, restore {member_dir}.")
-    return Origin(source, caveats)
+    return LoadedData(source, caveats)
 
 
-def _read_member(folder: Path, config: Config) -> Origin:
+def _read_member(folder: Path, config: Config) -> LoadedData:
     if _is_in_use(folder):
         raise FolderError("its member is running; stop it, or use pyredis backup")
     storage = Storage.of_any_member(Directory(str(folder)))
     if not storage.log.last_index:
         raise FolderError("its member has never received any data")
     source = bootstrap.load_member(storage, config, SystemClock())
-    return Origin(source, list(_caveats(storage)))
+    return LoadedData(source, list(_caveats(storage)))
 
 
 def _is_in_use(folder: Path) -> bool:
