@@ -326,11 +326,19 @@ def test_explain_shows_one_moment() -> None:
     assert "  x: client; no service for 2.0 s" in lines
 
 
+def test_a_story_of_version_4_opens_although_its_scenes_mark_no_terms() -> None:
+    stored = json.loads((Path(__file__).parents[1] / "stored/lab-2.0/story.json").read_text())
+    scene = {"time": 0, "event": None, "nodes": ["a"], "parts": [], "text": "This is a server."}
+    story = loads(json.dumps({**stored, "introduction": [scene]}))
+    assert story["introduction"] == [scene]
+    assert json.loads(dumps(story))["pyredis-story"] == 5
+
+
 @pytest.mark.parametrize(
     ("damage", "message"),
     [
         (lambda it: it.pop("pyredis-story"), 'not a story: the key "pyredis-story" is missing'),
-        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 4"),
+        (lambda it: it.update({"pyredis-story": 1}), "unsupported story version 1, expected 5"),
         (lambda it: it.pop("events"), "damaged story: events is missing"),
         (lambda it: it["events"][1].update(time="1"), "events[1].time has the wrong type"),
         (lambda it: it["events"][0].pop("status"), "events[0].status is missing"),
@@ -343,7 +351,7 @@ def test_explain_shows_one_moment() -> None:
     ],
 )
 def test_a_damaged_story_is_rejected(damage: Callable[[Any], object], message: str) -> None:
-    found = copy.deepcopy({"pyredis-story": 4, **story_of(PROMOTION)})
+    found = copy.deepcopy({"pyredis-story": 5, **story_of(PROMOTION)})
     damage(found)
     with pytest.raises(StoryError) as error:
         loads(json.dumps(found))

@@ -59,7 +59,8 @@ ProcessStatus = Literal["up", "down", "paused"]
 NodeRole = Literal["primary", "replica", "sentinel"]
 
 
-VERSION: Final = 4
+VERSION: Final = 5
+_READABLE_VERSIONS: Final = (4, VERSION)  # Version 4 has one more key, ``terms``, which is ignored.
 MARKER: Final = "pyredis-story"
 """The key that identifies a story. Its value is the version."""
 
@@ -399,7 +400,7 @@ class Scene(TypedDict):
     nodes: list[str]  # those that appear on the stage
     parts: list[str]  # the parts of the picture that appear, as in a scenario's ``view``
     text: str
-    terms: dict[str, str]  # as in an event
+    terms: NotRequired[dict[str, str]]  # as in an event
 
 
 class Story(TypedDict):
@@ -449,7 +450,7 @@ def loads(text: str | bytes) -> Story:
         raise StoryError("not a story: it is not valid JSON") from error
     if not isinstance(found, dict) or MARKER not in found:
         raise StoryError(f'not a story: the key "{MARKER}" is missing')
-    if (version := found.pop(MARKER)) != VERSION:
+    if (version := found.pop(MARKER)) not in _READABLE_VERSIONS:
         raise StoryError(f"unsupported story version {version!r:.20}, expected {VERSION}")
     _check_type(found, Story, "")
     story = cast(Story, found)
