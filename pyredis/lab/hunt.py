@@ -124,6 +124,11 @@ class Hunt:
         """Return the scenario with these faults."""
         return self._text + "".join(f"{each}\n" for each in lines(placement))
 
+    def added_lines(self, placement: Placement) -> range:
+        """Return the numbers of the lines that these faults have in ``text``."""
+        first = self._text.count("\n") + 1
+        return range(first, first + len(lines(placement)))
+
     def run(self, placement: Placement, *, is_last_round: bool) -> Violation | None:
         """Run the scenario with these faults, and return its failure."""
         scenario = parse_scenario(self.text(placement))

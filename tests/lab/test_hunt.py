@@ -45,6 +45,19 @@ def test_it_finds_a_lost_write_that_needs_two_faults(
     assert main(["run", str(found), "--quiet"]) == 1
 
 
+def test_shrinking_keeps_the_added_fault_although_the_scenario_has_its_own(tmp_path: Path) -> None:
+    # Without the replica, the scenario's own fault would lose the writes too.
+    path, found = tmp_path / "s.txt", tmp_path / "found.txt"
+    path.write_text(
+        "nodes a b\nconfig b: replicaof {a}\nset repl-diskless-sync-delay 0\n"
+        "load w to a from 0s until 900ms rate 10 mix none\n"
+        "at 1s kill a\nat 1s b: REPLICAOF NO ONE\nexpect lost-writes == 0\nend 2s\n"
+    )
+    options = ["--from", "250ms", "--faults", "partition", "--depth", "1", "-o", str(found)]
+    assert main(["hunt", str(path), *options]) == 1
+    assert "partition" in found.read_text()
+
+
 def test_it_does_not_claim_to_have_tried_a_fault_that_does_not_fit(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -5,6 +5,8 @@ seed, and keep the smaller scenario if it still fails in the same way. Two failu
 they break the same invariant, or the same expectation, for the same reason; names and numbers may
 differ. But ``GET k == v`` fails with the same words whether a crash has lost the key or nobody has
 set it. So with ``keeps_cause``, a failed expectation that needs the faults must go on needing them.
+If a search has added faults, it must go on needing those. Otherwise the removal of a replica could
+turn a harmless fault of the scenario into the cause, and the added one would be dropped.
 
 It removes, in this order and again until nothing more can be removed:
 
@@ -19,7 +21,7 @@ Random faults have become steps before that. The result is a scenario for the sa
 
 import math
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
@@ -78,14 +80,17 @@ class Shrinker:
         runs_max: int = 600,
         *,
         keeps_cause: bool = False,
+        added_lines: Collection[int] = (),
     ) -> None:
         """Run the scenario once to find its failure. Raises ValueError if it succeeds.
 
         ``run`` runs a scenario with the seed; shrinking calls it up to ``runs_max`` more times.
+        ``added_lines`` are the lines of the steps that a search has added to make the run fail.
         """
         self.runs = 0
         self._run = run
         self._runs_max = runs_max
+        self._added_lines = added_lines
         self.scenario = draw_faults(scenario, seed)
         outcome = run(self.scenario)
         if outcome.succeeded:
@@ -126,11 +131,14 @@ class Shrinker:
         return True
 
     def _needs_faults(self, scenario: Scenario) -> bool:
-        """Return whether the failure is gone if the only steps are the commands."""
-        commands = tuple(step for step in scenario.steps if isinstance(step.action, Command))
-        if commands == scenario.steps or self.runs >= self._runs_max:
+        """Return whether the failure is gone without the added steps, or else without faults."""
+        if self._added_lines:
+            others = tuple(step for step in scenario.steps if step.line not in self._added_lines)
+        else:
+            others = tuple(step for step in scenario.steps if isinstance(step.action, Command))
+        if others == scenario.steps or self.runs >= self._runs_max:
             return False
-        return self._failure(replace(scenario, steps=commands)) is None
+        return self._failure(replace(scenario, steps=others)) is None
 
     def _failure(self, scenario: Scenario) -> Violation | None:
         """Run a scenario if a run is left, and return its failure if it is the wanted one."""

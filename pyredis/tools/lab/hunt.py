@@ -3,9 +3,11 @@
 import argparse
 import sys
 import webbrowser
+from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import NamedTuple
 
 from pyredis.base.printing import echo
 from pyredis.lab.display import track
@@ -41,7 +43,13 @@ from pyredis.tools.lab.arguments import (
 )
 from pyredis.tools.lab.files import prepare, write_file
 
-_Failing = tuple[Scenario, int]  # with its seed
+
+class _Failing(NamedTuple):
+    """A run that fails."""
+
+    scenario: Scenario
+    seed: int
+    added_lines: Collection[int] = ()  # the lines of the faults that the search has added
 
 
 def add_commands(commands: Commands) -> None:
@@ -123,8 +131,7 @@ def _hunt(options: argparse.Namespace) -> int:
     failing = search(_with_options(scenario, options), runner, options)
     if failing is None:
         return 0
-    scenario, seed = failing
-    _show(scenario, seed, runner, options)
+    _show(failing, runner, options)
     return 1
 
 
@@ -153,7 +160,7 @@ def _try_seeds(scenario: Scenario, runner: Runner, options: argparse.Namespace) 
             failed.append(outcome.seed)
             echo(f"seed {outcome.seed} FAILED at {outcome.violations[0]}")
     print(f"{counted(len(options.seeds), 'seed')}, {len(failed)} failed", flush=True)
-    return (scenario, failed[0]) if failed else None
+    return _Failing(scenario, failed[0]) if failed else None
 
 
 def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace) -> _Failing | None:
@@ -171,7 +178,8 @@ def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace)
     def failing(placement: Placement, covered: int) -> _Failing:
         print(f"Covered {counted(covered, 'run')}. The first that fails adds:")
         echo(*(f"    {each}" for each in lines(placement) or ["nothing"]), sep="\n")
-        return parse_scenario(hunt.text(placement), options.file), seed
+        found = parse_scenario(hunt.text(placement), options.file)
+        return _Failing(found, seed, hunt.added_lines(placement))
 
     placements: list[Placement] = [()]
     harmless: list[Placement] = []
@@ -197,10 +205,13 @@ def _add_faults(scenario: Scenario, runner: Runner, options: argparse.Namespace)
     return None
 
 
-def _show(scenario: Scenario, seed: int, runner: Runner, options: argparse.Namespace) -> None:
+def _show(failing: _Failing, runner: Runner, options: argparse.Namespace) -> None:
     """Shrink a failing scenario, print it and its story, save it, and open its page."""
+    scenario, seed, added_lines = failing
     run = partial(runner.run, seed=seed)
-    shrinker = Shrinker(scenario, seed, run, options.shrink, keeps_cause=True)
+    shrinker = Shrinker(
+        scenario, seed, run, options.shrink, keeps_cause=True, added_lines=added_lines
+    )
     text = render(shrinker.shrink())
     print(f"\nAfter {counted(shrinker.runs, 'run')} of shrinking, this fails with --seed {seed}:")
     echo(*(f"    {each}" for each in text.splitlines()), "", sep="\n")
