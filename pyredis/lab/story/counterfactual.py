@@ -32,9 +32,9 @@ from pyredis.lab.clients.load import NEVER_US
 from pyredis.lab.clients.outages import outages
 from pyredis.lab.run.simulation import Simulation
 from pyredis.lab.simulator import KINDS, Runner
+from pyredis.lab.story.data_changes import DataChangeRecorder
 from pyredis.lab.story.decisions import numbers_of, roles_of
 from pyredis.lab.story.event_log import SimEventLog
-from pyredis.lab.story.fates import FateRecorder
 from pyredis.lab.story.inference import is_suspicion, subject
 from pyredis.lab.story.queries import length_us
 from pyredis.lab.story.recorder import Recording, parts_of
@@ -118,7 +118,7 @@ class _Trial(Simulation):
         self._seen = dict.fromkeys(self.servers, 0)  # how many decisions are in ``_times``
         self.network.on_send = self._on_send
         replicating = self.nodes.values() if self._narrator.has_streams else ()
-        self._fates = FateRecorder(self._names, replicating, self.clients.values())
+        self._data_changes = DataChangeRecorder(self._names, replicating, self.clients.values())
         for node in replicating:
             node.on_batch = partial(self._on_batch, node.on_batch)
         self.start()
@@ -134,7 +134,7 @@ class _Trial(Simulation):
     def _on_batch(self, previous: Callable[[Any], None] | None, node: SimNode) -> None:
         if previous is not None:
             previous(node)
-        self._fates.look_at(node.name)
+        self._data_changes.look_at(node.name)
 
     def _on_send(self, endpoint: Endpoint, data: bytes) -> None:
         for reply, name in _SYNCS.items():

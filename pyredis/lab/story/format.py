@@ -125,7 +125,7 @@ class Event(TypedDict):
     manual: NotRequired[bool]  # whether an operator has requested the failover
     until: NotRequired[int]  # the end of a client's lease, by its own count
     status: NotRequired[ProcessStatus]
-    change: NotRequired[DataChange]  # what has happened to a server's data (``fates.py``)
+    change: NotRequired[DataChange]  # what has happened to a server's data (``data_changes.py``)
     kind: NotRequired[str]  # the name of the check that failed
 
 

@@ -5,7 +5,8 @@ restart or a deletion. That can precede the write, if a replaced primary has ack
 write is *discarded* when the last server drops it, which is often much later.
 
 The loss checker has recorded which primary's data descends from which (``checks/tenures.py``), and
-``fates.py`` which server has dropped which write. This module finds the events for these records.
+``data_changes.py`` which server has dropped which write. This module finds the events for these
+records.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -24,7 +25,7 @@ if TYPE_CHECKING:
     from pyredis.lab.checks.outcome import Outcome
     from pyredis.lab.clients.client import SimClient
     from pyredis.lab.run.simulation import Simulation
-    from pyredis.lab.story.fates import FateRecorder
+    from pyredis.lab.story.data_changes import DataChangeRecorder
     from pyredis.lab.story.format import Event, Loss, Turn
 
 
@@ -72,13 +73,15 @@ def losses(outcome: Outcome, client: SimClient, path_of: PathFinder | None) -> I
 class LossTracer:
     """The finder of the paths of lost writes in a simulation of replication that has ended."""
 
-    def __init__(self, run: Simulation, events: Sequence[Event], fates: FateRecorder) -> None:
+    def __init__(
+        self, run: Simulation, events: Sequence[Event], data_changes: DataChangeRecorder
+    ) -> None:
         self._run = run
         self._checker = cast("Checkers", run.checkers).loss_checker
         self._events = [event for event in events if event["major"]]
         self._exits = [event for event in events if event.get("status") == "down"]
         self._all_events = events
-        self._fates = fates
+        self._data_changes = data_changes
 
     def path(self, client: SimClient, number: int) -> Path:
         """Return the path of a client's lost write."""
@@ -139,7 +142,7 @@ class LossTracer:
 
     def _discard(self, write: WriteId) -> Turn:
         """Return the event by which the last server has dropped a write, or who still has it."""
-        holders = self._fates.holders(write)
+        holders = self._data_changes.holders(write)
         nodes = self._run.nodes
         if running := [name for name in holders if nodes[name].state is not ProcessState.DOWN]:
             return _turn(None, f"they are still on {listed(running)}")
@@ -150,7 +153,7 @@ class LossTracer:
             last = max(holders, key=lambda name: nodes[name].ended_us)
             stop = self._stop_before(last, self._run.world.now_us)
             return _turn(stop, f"{last} had them only in memory when it went down")
-        for drop in reversed(self._fates.drops):
+        for drop in reversed(self._data_changes.drops):
             if write.is_in(drop.writes):
                 event = drop.event or last_order(self._events, drop.node, drop.time_us)
                 return _turn(event, f"{drop.node} was the last server to drop them")

@@ -27,9 +27,9 @@ from pyredis.lab.scenario.render import render
 from pyredis.lab.simulator import Runner
 from pyredis.lab.story.builder import STATUS, StoryBuilder
 from pyredis.lab.story.data import DataSampler, acknowledgements, busy_with, client_state
+from pyredis.lab.story.data_changes import DataChangeRecorder
 from pyredis.lab.story.decisions import to_record
 from pyredis.lab.story.event_log import SimEventLog
-from pyredis.lab.story.fates import FateRecorder
 from pyredis.lab.story.losses import LossTracer, PathFinder, losses
 from pyredis.lab.story.messages import MessageRecorder
 from pyredis.lab.story.phases import find_outages
@@ -154,7 +154,7 @@ class _Recorder(StoryBuilder):
         super().__init__(self._event_log, run.scenario.kind, run.kind.narrator)
         replicating = run.nodes.values() if self._narrator.has_streams else ()
         self._syncs = SyncRecorder(self._event_log, replicating)
-        self._fates = FateRecorder(self._event_log, replicating, run.clients.values())
+        self._data_changes = DataChangeRecorder(self._event_log, replicating, run.clients.values())
         self._messages = MessageRecorder(self._event_log, run.clients, self._narrator, self._syncs)
         self._step_events: dict[Action, int] = {}  # the ID of each action's latest event
         self._data = DataSampler(run.clients.values(), has_streams=self._narrator.has_streams)
@@ -246,7 +246,7 @@ class _Recorder(StoryBuilder):
 
     def _on_exit(self, name: str, reason: str) -> None:
         self._sample_data()
-        self._fates.look_at(name)
+        self._data_changes.look_at(name)
         self._add_status(name, "down", reason, is_major=self._run.servers[name].exited_unexpectedly)
         if name in self._run.nodes:  # Record its final offset.
             self._update_state(name, self._node_state(self._run.nodes[name]))
@@ -282,7 +282,7 @@ class _Recorder(StoryBuilder):
         event_log.contexts[name] = triggers[0] if triggers else self._last_event(name)
 
         self._update_state(name, self._syncs.on_batch(name))
-        self._fates.look_at(name)
+        self._data_changes.look_at(name)
         has_loaded = name in self._run.nodes and self._note_busy(self._run.nodes[name])
         if triggers or event_log.now_us >= self._next_sample_us.get(name, 0):
             self._sample_state(node, has_decided=bool(decisions))
@@ -354,7 +354,7 @@ class _Recorder(StoryBuilder):
         ]
         path_of = None
         if outcome.lost and self._narrator.has_streams:
-            path_of = LossTracer(run, story["events"], self._fates).path
+            path_of = LossTracer(run, story["events"], self._data_changes).path
         return finished_story(story, outcome, run.clients.values(), path_of)
 
 

@@ -89,7 +89,7 @@ _RECOVERIES = (
     (r"replayed its journal, .* has (\d+) (key|ack).*", "DB loaded from the journal"),
     (r"took its data back from \w+, and has (\d+) (key|ack).*", "The data is back"),
 )
-_FATE = re.compile(
+_DATA_CHANGE = re.compile(
     r"(?P<how>came back|replaced its data with that of \w+,)(?P<empty> (?:which is )?empty,)?"
     r" (?:without|and so erased) (?:(?P<gone>\d+) of )?its (?P<had>\d+) (?P<what>key|ack).*"
 )
@@ -128,8 +128,8 @@ def times_of(evidence: Evidence, sentence: str, is_exact: bool = True) -> list[i
         if found := re.fullmatch(pattern, rest):
             times = _logged(evidence, node, log)
             return [each for each in times if not is_exact or _has(evidence, node, each, found)]
-    if found := _FATE.fullmatch(rest):
-        return [*_fates(evidence, node, found, is_exact)]
+    if found := _DATA_CHANGE.fullmatch(rest):
+        return [*_data_changes(evidence, node, found, is_exact)]
     for pattern, log in _LINKS:
         if found := re.fullmatch(pattern, rest):
             return _logged(evidence, node, log.format(*map(re.escape, found.groups())))
@@ -172,7 +172,9 @@ def _has(evidence: Evidence, node: str, time_us: int, told: re.Match[str]) -> bo
     return count == int(told[1])
 
 
-def _fates(evidence: Evidence, node: str, told: re.Match[str], is_exact: bool) -> Iterator[int]:
+def _data_changes(
+    evidence: Evidence, node: str, told: re.Match[str], is_exact: bool
+) -> Iterator[int]:
     """Yield the times of the starts or full syncs that have cost a server what a sentence says."""
     is_start = told["how"] == "came back"
     times = _logged(evidence, node, "Ready to accept" if is_start else "Finished with success")

@@ -164,8 +164,8 @@ function moveEndLine(run, name, time) {
 }
 
 /** Return the tag and its term for a card whose data has just been lost, replaced or recovered. */
-function fateTag(fates) {
-  const { change, fields } = fates.findLast((each) => each.change !== "kept") ?? {};
+function dataChangeTag(changes) {
+  const { change, fields } = changes.findLast((each) => each.change !== "kept") ?? {};
   const tags = {
     incomplete: [fields?.is_empty ? "came back empty" : "came back incomplete"],
     erased: ["data erased", "full-sync"],
@@ -175,8 +175,8 @@ function fateTag(fates) {
   return tags[change] ?? [];
 }
 
-const keptLine = (fates) =>
-  fates.some(({ change }) => change === "kept") && {
+const keptLine = (changes) =>
+  changes.some(({ change }) => change === "kept") && {
     text: "a copy is in kept/",
     short: "copy kept",
     terms: "kept",
@@ -447,11 +447,11 @@ function dataCard(run, name, state, time) {
   const slots = (state.slots ?? []).reduce((sum, [first, last]) => sum + last - first + 1, 0);
   const rivals = primary ? [] : run.rivals(name, time);
   const disputed = run.shows("keys") && run.disputedKey(name, time);
-  const fates = run.recentFates(time).filter(({ node }) => node === name);
+  const changes = run.recentDataChanges(time).filter(({ node }) => node === name);
   const warning = rivals.length
     ? [`${rivals.length > 1 ? rivals.length + 1 : "two"} primaries!`, "split-brain"]
     : disputed && ["one key, two values!"];
-  const [tag, tagTerm] = warning || (state.pauses_writes ? ["writes paused"] : fateTag(fates));
+  const [tag, tagTerm] = warning || (state.pauses_writes ? ["writes paused"] : dataChangeTag(changes));
   return {
     look: role,
     role,
@@ -474,7 +474,7 @@ function dataCard(run, name, state, time) {
     keyCount: keyCount(state),
     hasLedger: Object.keys(state.writes ?? {}).length > 0,
     lines: [
-      keptLine(fates),
+      keptLine(changes),
       hiddenLine(state) ?? moveEndLine(run, name, time),
       openSlots("migrating", state.migrating),
       openSlots("importing", state.importing),

@@ -21,7 +21,7 @@ export function lastAtMost(items, value, key = (item) => item) {
 }
 
 const AFTERMATH_US = 1e6; // what is of interest after the last major event
-const FATE_US = 2e6; // how long the stage tells what has become of a server's data
+const DATA_CHANGE_US = 2e6; // how long the stage tells what has become of a server's data
 const STREAMS_MAX = 9; // with more servers, streams are drawn only on request
 
 const latest = (items, time) => items[lastAtMost(items, time, (item) => item.time)];
@@ -53,7 +53,7 @@ export class Run {
     this.nodes = new Map(story.nodes.map((node) => [node.name, node]));
     this.majorEvents = story.events.filter((event) => event.major);
     this.messages = story.events.filter((event) => event.type === "message");
-    this.fates = story.events.filter((event) => event.type === "data");
+    this.dataChanges = story.events.filter((event) => event.type === "data");
     this.moveEnds = story.events.filter(isMoveEnd);
     this.statesByNode = new Map();
     for (const { time, node, set } of story.states) {
@@ -273,8 +273,8 @@ export class Run {
   }
 
   /** Return the events that have just changed a server's data, such as an erasure. */
-  recentFates(time) {
-    return this.fates.filter((each) => each.time <= time && time < each.time + FATE_US);
+  recentDataChanges(time) {
+    return this.dataChanges.filter((each) => each.time <= time && time < each.time + DATA_CHANGE_US);
   }
 
   lastMajorEvent(time) {

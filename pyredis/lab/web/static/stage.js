@@ -117,7 +117,7 @@ export class Stage {
       [...cards].map(([name, card]) => card.redirect && this.#redirect(name, card.redirect)),
       !observer &&
         run
-          .recentFates(time)
+          .recentDataChanges(time)
           .filter(({ change }) => change === "taken-back")
           .map(({ node: to, fields }) =>
             this.#labelled(fields.source, to, "move", "move", "data", SHIFTS.message, true),

@@ -39,7 +39,7 @@ class Drop(NamedTuple):
     event: Event | None  # None for a deletion by a command
 
 
-class FateRecorder:
+class DataChangeRecorder:
     """An observer of the data nodes' memory."""
 
     def __init__(

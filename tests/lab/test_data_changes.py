@@ -18,7 +18,7 @@ def run(lines: str) -> Story:
     return loads(dumps(record(parse_scenario(PAIR + lines), 1).story))
 
 
-def fates(story: Story) -> list[Event]:
+def data_changes(story: Story) -> list[Event]:
     return [each for each in story["events"] if each["type"] == "data"]
 
 
@@ -76,12 +76,14 @@ def fates(story: Story) -> list[Event]:
     ],
 )
 def test_losses_and_recoveries_are_told(lines: str, expected: list[str]) -> None:
-    assert [event["text"] for event in fates(run(lines))] == expected
+    assert [event["text"] for event in data_changes(run(lines))] == expected
 
 
 def test_the_state_at_an_erasure_shows_its_result() -> None:
     story = run(TEN_WRITES + CRASH)
-    for event, cause in zip(fates(story), ("a started", "a began a full sync of b"), strict=True):
+    for event, cause in zip(
+        data_changes(story), ("a started", "a began a full sync of b"), strict=True
+    ):
         assert event["major"]
         assert story["events"][event["cause"] or 0]["text"].startswith(cause)
         assert states_at(story, event["time"] - 1)[event["node"]]["writes"] == {"w1": [[0, 9]]}
