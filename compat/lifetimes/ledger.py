@@ -25,10 +25,10 @@ class Ledger:
     The first letter of a key names its population. All times are Unix times in ms.
     """
 
-    def __init__(self, costs: dict[str, float], room_bytes: float) -> None:
-        """``costs`` has the bytes of a key of each population; ``room_bytes`` is for all data."""
+    def __init__(self, costs: dict[str, float], capacity_bytes: float) -> None:
+        """``costs`` has the bytes of a key of each population; the capacity is for all data."""
         self.costs = costs
-        self.room_bytes = room_bytes
+        self.capacity_bytes = capacity_bytes
         self._sent: dict[bytes, float] = {}  # the deadline in the last write of each key
         self._held: dict[bytes, float] = {}  # the deadline of each key that the server has
         self._delays_ms: list[float] = []
@@ -77,7 +77,7 @@ class Ledger:
         readings = [
             Reading("expired keys held", "", fmean(expired_shares)),
             Reading("delay of events", "", fmean(delays_ms or [0]) / 1000, len(delays_ms)),
-            Reading("evicted by one write", "", self._burst_bytes_max / self.room_bytes),
+            Reading("evicted by one write", "", self._burst_bytes_max / self.capacity_bytes),
             _share("refused writes", "", self.refused, self.writes),
             _share("hit rate", "", self.hits, self.reads),
         ]

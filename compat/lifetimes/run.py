@@ -27,7 +27,7 @@ from compat.lifetimes.workload import (
     Request,
     Shape,
     Workload,
-    room_for_data,
+    data_capacity,
     schedule,
 )
 from compat.servers import real_time_ms
@@ -56,10 +56,10 @@ Command = tuple[object, ...]
 
 
 class Contestant(NamedTuple):
-    """A server program, and a factor by which its room for data is deliberately wrong."""
+    """A server program, and a factor by which its capacity for data is deliberately wrong."""
 
     program: Program
-    room_factor: float = 1.0
+    capacity_factor: float = 1.0
 
 
 @cache
@@ -132,7 +132,7 @@ class Side:
         if workload.has_replica:
             self._replica = resources.enter_context(new_server(contestant.program, *_OPTIONS))
         self.padding = {population.name: 0 for population in workload.populations}
-        self.ledger = Ledger({}, room_bytes=1)
+        self.ledger = Ledger({}, capacity_bytes=1)
 
     def _key(self, request: Request) -> bytes:
         name = request.population.name
@@ -183,8 +183,8 @@ class Side:
         """Connect the replica and the listener, and compute the limit."""
         workload = self._workload
         costs = {each.name: self.measure_cost(each) for each in workload.populations}
-        room_bytes = room_for_data(workload, requests, costs)
-        self.ledger = Ledger(costs, room_bytes)
+        capacity_bytes = data_capacity(workload, requests, costs)
+        self.ledger = Ledger(costs, capacity_bytes)
         self._client.call("CONFIG", "SET", "maxmemory-policy", workload.policy)
         if self._replica is not None:
             self._replica.call("REPLICAOF", *self._server.address)
@@ -192,7 +192,9 @@ class Side:
         self._client.call("CONFIG", "SET", "notify-keyspace-events", "Enexh")
         for event in _EVENTS:
             self._listener.call("PSUBSCRIBE", f"__keyevent@*__:{event}")
-        self._limit_bytes = self._used_bytes() + int(room_bytes * self._contestant.room_factor)
+        self._limit_bytes = self._used_bytes() + int(
+            capacity_bytes * self._contestant.capacity_factor
+        )
 
     def _used_bytes(self) -> int:
         return int(self._client.info("memory")["used_memory"])
@@ -211,7 +213,7 @@ class Side:
         """Delete all keys, and begin a new ledger."""
         self._client.call("FLUSHALL", "SYNC")
         self.read_events()
-        self.ledger = Ledger(self.ledger.costs, self.ledger.room_bytes)
+        self.ledger = Ledger(self.ledger.costs, self.ledger.capacity_bytes)
 
     def set_limit(self) -> None:
         """Set maxmemory to the limit that ``prepare`` has computed."""

@@ -19,7 +19,7 @@ TICKS: Final = 160
 DAY_MS: Final = 86_400_000
 LOADING: Final = -1
 """The tick of the keys that the server loads from an RDB file before the first tick."""
-_MARGIN: Final = 1.2  # the least room, as a multiple of the data that must fit
+_MARGIN: Final = 1.2  # the least capacity, as a multiple of the data that must fit
 
 POLICIES: Final = (
     *(f"allkeys-{order}" for order in ("lru", "lfu", "lrm", "random")),
@@ -92,7 +92,7 @@ class Workload:
 
     seed: int
     policy: str
-    room: float  # the memory for data, as a multiple of the most live data at any time
+    capacity: float  # the memory for data, as a multiple of the most live data at any time
     has_replica: bool
     is_shuffled: bool  # otherwise the populations take turns in a regular pattern
     populations: tuple[Population, ...]
@@ -100,7 +100,7 @@ class Workload:
     def __str__(self) -> str:
         replica = ", a replica" if self.has_replica else ""
         order = "shuffled" if self.is_shuffled else "in turns"
-        return f"{self.policy}, room {self.room}, {order}{replica}"
+        return f"{self.policy}, capacity {self.capacity}, {order}{replica}"
 
 
 def draw(seed: int) -> Workload:
@@ -113,7 +113,7 @@ def draw(seed: int) -> Workload:
     return Workload(
         seed=seed,
         policy=POLICIES[seed % len(POLICIES)],
-        room=rng.choice((0.5, 0.7, 0.9, 1.3)),
+        capacity=rng.choice((0.5, 0.7, 0.9, 1.3)),
         has_replica=rng.random() < 0.25,
         is_shuffled=rng.random() < 0.5,
         populations=tuple(
@@ -171,7 +171,7 @@ def _key_numbers(rng: random.Random, population: Population) -> list[int]:
     return rng.choices(numbers, cum_weights=list(weights), k=2 * population.keys)
 
 
-def room_for_data(
+def data_capacity(
     workload: Workload, requests: dict[int, list[Request]], costs: dict[str, float]
 ) -> float:
     """Return the bytes that a server may use for data, given its cost of each population's keys."""
@@ -183,7 +183,7 @@ def room_for_data(
         # So must the keys that cannot be evicted. Otherwise a few bytes decide whether volatile
         # keys displace each other or are all refused, and Redis disagrees with itself.
         needed_bytes = max(needed_bytes, *live_bytes(requests, costs | volatile))
-    return max(workload.room * max(later_bytes), _MARGIN * needed_bytes)
+    return max(workload.capacity * max(later_bytes), _MARGIN * needed_bytes)
 
 
 def live_bytes(requests: dict[int, list[Request]], costs: dict[str, float]) -> list[float]:

@@ -10,9 +10,9 @@ from compat.lifetimes.workload import (
     SHAPES,
     Population,
     Workload,
+    data_capacity,
     draw,
     live_bytes,
-    room_for_data,
     schedule,
 )
 
@@ -37,18 +37,20 @@ def test_populations_take_turns_and_their_keys_count_until_they_expire() -> None
     assert live_bytes(requests, {"a": 100, "b": 1})[:5] == [0, 204, 208, 204, 200]
 
 
-@pytest.mark.parametrize(("policy", "room_bytes"), [("allkeys-lru", 200), ("volatile-lru", 240)])
-def test_the_room_suffices_for_what_a_policy_cannot_evict(policy: str, room_bytes: int) -> None:
+@pytest.mark.parametrize(
+    ("policy", "capacity_bytes"), [("allkeys-lru", 200), ("volatile-lru", 240)]
+)
+def test_the_room_suffices_for_what_a_policy_cannot_evict(policy: str, capacity_bytes: int) -> None:
     populations = tuple(
         Population(name, SHAPES[0], db=0, keys=2, ttl_ms=ttl_ms, ticks=range(1), skew=None)
         for name, ttl_ms in (("a", None), ("b", 100))
     )
     workload = Workload(1, policy, 0.5, False, False, populations)
-    assert room_for_data(workload, schedule(workload), {"a": 100, "b": 100}) == room_bytes
+    assert data_capacity(workload, schedule(workload), {"a": 100, "b": 100}) == capacity_bytes
 
 
 def test_a_ledger_derives_the_measures_from_events() -> None:
-    ledger = Ledger({"a": 100, "b": 10}, room_bytes=1000)
+    ledger = Ledger({"a": 100, "b": 10}, capacity_bytes=1000)
     for key, deadline_ms in {b"a1": None, b"a2": None, b"b1": 50, b"b2": 50, b"b3": 150}.items():
         ledger.note_write(key, deadline_ms)
         ledger.note_event("new", key, now_ms=0)
@@ -72,7 +74,7 @@ def test_a_ledger_derives_the_measures_from_events() -> None:
 
 @pytest.mark.parametrize(("censuses", "is_tolerated"), [(1, True), (2, False)])
 def test_expired_keys_may_appear_in_only_one_census(censuses: int, is_tolerated: bool) -> None:
-    ledger = Ledger({}, room_bytes=1)
+    ledger = Ledger({}, capacity_bytes=1)
     for number in range(14):  # the most that a period has
         ledger.note_census(keys=1000 if number < censuses else 0, now_ms=0)
     held, *_ = ledger.take_readings(0)
