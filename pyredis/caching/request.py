@@ -33,7 +33,7 @@ def new_token() -> str:
     return os.urandom(12).hex()
 
 
-class Verdict(enum.StrEnum):
+class ReadVerdict(enum.StrEnum):
     """What the reader of a key does next, as ``scripts.READ`` has decided."""
 
     HIT = "hit"  # Return the value, which is fresh.
@@ -74,7 +74,7 @@ class Request:
     began: int = field(default_factory=next_moment)
 
     value: Any = MISSING
-    verdict: Verdict | None = None  # This is the result of the latest read.
+    verdict: ReadVerdict | None = None  # This is the result of the latest read.
     missed_at: float = 0  # The time of the first miss limits the wait.
     other_tags: tuple[bytes, ...] = ()  # The entry has them, so they must be compared too.
     refused: str = ""  # This is the SHA-1 of a stored value that cannot be deserialized.
