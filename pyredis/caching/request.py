@@ -88,8 +88,8 @@ class Request:
         return self.token.startswith(BULK)
 
     @property
-    def demands(self) -> object:
-        """What an entry must fulfill. The second tier serves a value only for equal demands."""
+    def requirements(self) -> object:
+        """What an entry must fulfill. The second tier serves a value only for equal requirements."""
         return self.variant, self.settings.max_age_ms, self.tags
 
     def tag_key(self, tag: bytes) -> bytes:
