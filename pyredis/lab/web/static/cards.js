@@ -451,7 +451,8 @@ function dataCard(run, name, state, time) {
   const warning = rivals.length
     ? [`${rivals.length > 1 ? rivals.length + 1 : "two"} primaries!`, "split-brain"]
     : disputed && ["one key, two values!"];
-  const [tag, tagTerm] = warning || (state.pauses_writes ? ["writes paused"] : dataChangeTag(changes));
+  const [tag, tagTerm] =
+    warning || (state.pauses_writes ? ["writes paused"] : dataChangeTag(changes));
   return {
     look: role,
     role,

@@ -274,7 +274,9 @@ export class Run {
 
   /** Return the events that have just changed a server's data, such as an erasure. */
   recentDataChanges(time) {
-    return this.dataChanges.filter((each) => each.time <= time && time < each.time + DATA_CHANGE_US);
+    return this.dataChanges.filter(
+      (each) => each.time <= time && time < each.time + DATA_CHANGE_US,
+    );
   }
 
   lastMajorEvent(time) {
