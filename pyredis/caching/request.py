@@ -89,7 +89,7 @@ class Request:
 
     @property
     def requirements(self) -> object:
-        """What an entry must fulfill. The second tier serves a value only for equal requirements."""
+        """What an entry must fulfill. The second tier serves a value only if these are equal."""
         return self.variant, self.settings.max_age_ms, self.tags
 
     def tag_key(self, tag: bytes) -> bytes:
