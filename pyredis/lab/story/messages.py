@@ -271,7 +271,7 @@ class MessageRecorder:
         sync = "partial resync" if kind == "CONTINUE" else "full sync"
         description = f"began a {sync} of {stream.receiver}"
         reason = self._syncs.take_reason(stream.connection)
-        if reason and sync == "full":
+        if reason and kind != "CONTINUE":
             description += f": {reason}"
-        terms = {f"{sync} sync": f"{sync}-resync"}
+        terms = {sync: sync.replace(" ", "-")}
         return Content(kind, description, {"reply": reply}, is_major=True, terms=terms)
