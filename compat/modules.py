@@ -6,14 +6,15 @@
 Except for arrays and vector sets, no packaged Redis has these commands to compare with. But the
 authors of both suites run them against Redis. Their tests are downloaded, and run unchanged against
 a pyredis process. The rules: **each family passes 98 % of the tests that apply to it, and each
-other test is named in ``DIFFERENCES``.** A test does not apply if its suite skips it, usually
-because of the server's version, or if the other suite expects the opposite (``DISPUTED``).
+other test is named in ``DIFFERENCES``.** A named test must still fail. A test does not apply if its
+suite skips it, usually because of the server's version, or if the other suite expects the opposite
+(``DISPUTED``). Use an idle machine: ``test_add_ts_close`` needs a round trip within 4 ms.
 """
 
 import argparse
 import contextlib
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -52,14 +53,12 @@ FILES: Final = {
 _BY_TEST_NAME: Final = {"cf": "cuckoo", "cms": "cms", "topk": "topk", "tdigest": "tdigest"}
 
 DIFFERENCES: Final = {
-    "fakeredis test_numpowby_integer_wraps": "an integer overflow is an error, as in Redis 8.8",
     "fakeredis test_numpowby_integer_overflow": "a command that fails changes none of its matches",
     "redis-py test_vadd_vrem_vsetattr_reply_types": "fails on Redis 8.8, too, with --protocol 3",
     "fakeredis test_arinfo_slices": "avg-sparse-size is the capacity that Redis has allocated",
     "fakeredis test_uncompressed": "an empty series has the same size in both encodings",
-    "fakeredis test_add_ts_close": "needs a round trip within 4 ms, so it fails on a busy machine",
 }
-"""Maps the suite and name of each test that is known to fail to the reason."""
+"""Maps the suite and name of each test that must fail to the reason."""
 
 DISPUTED: Final = {
     f"fakeredis test_{command}_latest": "expects LATEST to have no effect; redis-py's test of the "
@@ -125,12 +124,14 @@ def report(results: dict[str, Outcomes], families: Sequence[str]) -> bool:
     """Print the share of each family and every test that did not pass; return if the rules hold."""
     counts: Counter[tuple[str, str]] = Counter()
     notes: Counter[str] = Counter()
+    seen = defaultdict[str, set[str]](set)  # A test has an outcome for each of its variants.
     is_kept = True
     for suite, outcomes in results.items():
         for test, (outcome, reason) in outcomes.items():
             if (family := family_of(test)) not in families:
                 continue
             name = f"{suite} {test.partition('::')[2].partition('[')[0]}"
+            seen[name].add(outcome)
             if outcome == "failed" and name in DISPUTED:
                 counts[family, "disputed"] += 1
                 notes[f"disputed {name}: {DISPUTED[name]}"] += 1
@@ -142,6 +143,10 @@ def report(results: dict[str, Outcomes], families: Sequence[str]) -> bool:
             elif outcome != "passed":
                 why = DIFFERENCES[name] if outcome == "failed" else reason
                 notes[f"{outcome} {name}: {why}"] += 1
+    for name in seen.keys() & (DIFFERENCES | DISPUTED):
+        if "failed" not in seen[name]:
+            notes[f"BROKEN {name}: it is expected to fail, but does not"] += 1
+            is_kept = False
     for note, times in sorted(notes.items()):
         print(f"{note} ({times}x)")
     print("\n| family | passed | failed | share | disputed | skipped |\n|---|" + "---:|" * 5)
