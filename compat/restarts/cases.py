@@ -220,8 +220,8 @@ CASES = (
     Case(
         "aof-without-memory",
         ALONE,
-        "start a aof; inflate a 10 30000000; kill a; refuse a aof little-memory; start a aof; "
-        "look a",
+        "start a aof always; inflate a 10 30000000; kill a; refuse a aof little-memory; "
+        "start a aof; look a",
         "unchanged, big=10",
     ),
     Case(
@@ -302,15 +302,16 @@ CASES = (
     Case(
         "aof-shortened",
         GROUPS,
-        "start a aof; start b; add a old 100; kill a; shorten a old 10 0; start a aof; look a; "
-        "stop b; files b",
+        "start a aof always; start b; add a old 100; kill a; shorten a old 10 0; start a aof; "
+        "look a; stop b; files b",
         "old=10, old=100",
         "old=10, old=10",
     ),
     Case(
         "aof-torn",
         GROUPS,
-        "start a aof; start b; add a old 100; kill a; shorten a old 10 7; start a aof; look a",
+        "start a aof always; start b; add a old 100; kill a; shorten a old 10 7; start a aof; "
+        "look a",
         "old=100",
         "old=10",
     ),

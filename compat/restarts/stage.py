@@ -32,6 +32,8 @@ _PASSWORD = "secret"
 _KEY = re.compile(rb"(old|new|big):\d{5}")
 _OPTIONS = {
     "aof": ("--appendonly", "yes"),
+    # With everysec, Redis postpones writing its AOF while a busy disk is still syncing it.
+    "always": ("--appendfsync", "always"),
     "no-save": ("--save", ""),
     "no-journal": ("--journal", "no"),  # as after a power cut, the files lack writes
     "short-backlog": ("--repl-backlog-ttl", "1"),
