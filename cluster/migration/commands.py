@@ -164,7 +164,7 @@ def syncslots(ctx: ClusterContext, subcommand: bytes, *arguments: bytes) -> Repl
     """Run CLUSTER SYNCSLOTS. Raises Error, and disconnects a client that is not another node."""
     migrations, session = ctx.node.service.migrations, ctx.session
     is_target = session.peer_gate is _only_syncslots
-    if not (is_target or session.trusted):
+    if not (is_target or session.must_obey):
         ctx.engine.close(session)
         raise Error("ERR CLUSTER SYNCSLOTS subcommands are only allowed for internal clients")
     if is_target and migrations.cluster.myself.is_replica:
@@ -212,7 +212,7 @@ def _configure(ctx: ClusterContext, option: bytes, value: bytes) -> None:
             migrations.on_view_changed()
         case b"CAPA":
             pass  # Redis defines no value of it.
-        case _ if ctx.session.trusted:
+        case _ if ctx.session.must_obey:
             pass  # A source only gives hints, such as the sizes of tables, and releases add more.
         case _:
             raise Error(b"ERR Unknown option %b" % option)

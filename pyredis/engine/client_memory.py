@@ -128,7 +128,8 @@ class ClientMemory:
                 [
                     session.memory_bytes()
                     for session in sessions
-                    if (session.replica is None and not session.trusted) or session.kind in _COUNTED
+                    if (session.replica is None and not session.must_obey)
+                    or session.kind in _COUNTED
                 ]
             )
         for session in sessions:

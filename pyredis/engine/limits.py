@@ -47,7 +47,7 @@ def put_reply(engine: Engine, session: Session, reply: Any) -> None:
 
 def check_output(engine: Engine, session: Session) -> None:
     """Close a client whose unsent replies exceed the limits of its class, or else count them."""
-    if session.trusted:
+    if session.must_obey:
         return  # Replies to the primary or the AOF are discarded, and every command must run.
     _enforce_output_limits(engine, session)
     # This check comes second, so that no client is evicted because of replies that are discarded.
@@ -113,7 +113,7 @@ def repeated_picks(engine: Engine, session: Session, count: int) -> int:
     exceeds its hard output buffer limit is disconnected, and needs no more elements than that.
     """
     hard: int = getattr(engine.config.client_output_buffer_limit, session.kind).hard_bytes
-    if hard and not (session.in_script or session.trusted):
+    if hard and not (session.in_script or session.must_obey):
         count = min(count, hard // _ELEMENT_BYTES_MIN + 1)
     if count > PICKS_MAX:
         raise Error(f"ERR value is out of range, a negative count cannot be less than -{PICKS_MAX}")
@@ -122,7 +122,7 @@ def repeated_picks(engine: Engine, session: Session, count: int) -> int:
 
 def check_input(engine: Engine, session: Session) -> None:
     """Close a client whose unfinished request exceeds client-query-buffer-limit."""
-    if session.trusted or session.closing:
+    if session.must_obey or session.closing:
         return  # requests from the primary or the AOF must never be refused
     held = session.reader.held_bytes
     session.query_peak_bytes = max(session.query_peak_bytes, held)

@@ -58,7 +58,7 @@ class IncomingStream:
         session = engine.connect(address)
         engine.stats.connections -= 1  # INFO counts only the connections that were accepted.
         session.from_primary = self.is_from_primary
-        session.trusted = session.authenticated = True
+        session.must_obey = session.authenticated = True
         session.user = None
         session.restricted = None
         session.reader.accepts_inline = False  # An inline command means that framing was lost.

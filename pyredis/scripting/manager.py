@@ -257,7 +257,7 @@ class Scripting:
         session.user = caller.user
         session.restricted = caller.restricted
         session.resp3 = False
-        session.gates = self._gates() if engine.gates.callbacks and not caller.trusted else ()
+        session.gates = self._gates() if engine.gates.callbacks and not caller.must_obey else ()
         self.fast_calls = not (caller.is_special or engine.monitors)
 
         self.run = run
@@ -328,7 +328,7 @@ class Scripting:
 
         Commands from the primary or the AOF are exempt, because they were accepted earlier.
         """
-        if caller.trusted:
+        if caller.must_obey:
             return
         engine = self.engine
         gates = engine.gates.positions  # usually empty, which saves the slow enum lookups
@@ -512,7 +512,7 @@ class Scripting:
         # A library from a file or from a primary has already been accepted, so it must load however
         # slow this server is.
         client = self.engine.running
-        is_new = client is not None and not client.trusted
+        is_new = client is not None and not client.must_obey
         self.deadline_ns = self._last_tick_ns + _LOAD_LIMIT_NS if is_new else _NEVER
         try:
             failure = sandbox.load(chunk)

@@ -31,7 +31,7 @@ class Replica:
         self.node.service.finish()
         self.client, self.stream = EngineClient(self.node, clock), EngineClient(self.node, clock)
         session = self.stream.session
-        session.from_primary = session.trusted = True
+        session.from_primary = session.must_obey = True
         session.user = None
         self.node.engine.refresh(session)
         self.stream("SET", "a", 1)

@@ -24,7 +24,7 @@ class Pair:
         self.replica = new_client()
         self.replica.engine.rng.seed("replica")
         self.replica.clock.advance(REPLICA_LAG_MS)
-        self.replica.session.trusted = True
+        self.replica.session.must_obey = True
         self.replica.engine.ks.ignore_expiry = True
         self.has_propagated = False  # whether the latest request has propagated anything
 

@@ -49,7 +49,7 @@ def test_a_number_wraps_only_for_a_primary_or_an_aof(
     before = run(client, f"{setup}; DUMP k")
     assert run(client, wrapping).startswith(b"ERR")
     assert client("DUMP", "k") == before
-    client.session.trusted = client.engine.ks.ignore_expiry = True
+    client.session.must_obey = client.engine.ks.ignore_expiry = True
     assert run(client, f"{wrapping}; DUMP k") == run(expected, f"{setup}; {meaning}; DUMP k")
 
 

@@ -129,15 +129,15 @@ def test_time_between_inputs_is_not_attributed_to_a_command(client: EngineClient
     assert client.engine.table.entries["INCR"].duration_ns == 0
 
 
-@pytest.mark.parametrize("is_trusted", [False, True])
-def test_short_replies_count_toward_the_output_limit(is_trusted: bool) -> None:
+@pytest.mark.parametrize("must_obey", [False, True])
+def test_short_replies_count_toward_the_output_limit(must_obey: bool) -> None:
     client = new_client()
     client("SET", "k", "v" * 500)
     client("GET", "k")
     client("CONFIG", "SET", "client-output-buffer-limit", "normal 100000 0 0")
-    client.session.trusted = is_trusted
+    client.session.must_obey = must_obey
     client.raw(encode_command([b"GET", b"k"]) * 500)
-    assert client.session.closing == ("" if is_trusted else "now")
+    assert client.session.closing == ("" if must_obey else "now")
 
 
 def test_blocked_client_is_served_between_identical_commands(client: EngineClient) -> None:
@@ -279,7 +279,7 @@ def test_a_long_input_of_the_primary_stays_on_the_hot_path(
     client: EngineClient, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     client("KEYS", "*")
-    client.session.trusted = client.session.from_primary = True
+    client.session.must_obey = client.session.from_primary = True
     client.engine.clock_ns = iter(range(0, 10**12, 1_000_000)).__next__
     monkeypatch.delattr("pyredis.engine.general.feed")
     client.engine.feed(client.session, encode_command([b"KEYS", b"*"]) * 50)

@@ -80,7 +80,7 @@ def test_stream_round_trips(both: DifferentialClient, commands: list[str]) -> No
 
     before, again = client("XINFO", "STREAM", "x", "FULL"), requests(client, "x")
     client("DEL", "x")
-    client.session.trusted = True  # as the session that loads an AOF
+    client.session.must_obey = True  # as the session that loads an AOF
     for argv in again:
         assert not isinstance(client(*argv), ReplyError), argv
         assert not isinstance(both.real(*argv), ReplyError), argv

@@ -71,7 +71,7 @@ def _bit_offset(ctx: Context, arg: bytes, width: int = 0) -> int:
         offset = integer(arg[1:], _BAD_OFFSET) * width
     else:
         offset = integer(arg, _BAD_OFFSET)
-    if offset < 0 or (offset >> 3 >= ctx.config.proto_max_bulk_len and not ctx.session.trusted):
+    if offset < 0 or (offset >> 3 >= ctx.config.proto_max_bulk_len and not ctx.session.must_obey):
         raise Error(_BAD_OFFSET)
     return offset
 
@@ -586,7 +586,7 @@ def bitfield(ctx: Context, key: bytes, *words: bytes) -> Reply:
         else:
             new = step.fit(step.operand)
             if step.operand < step.minimum and step.overflows_in_redis:
-                if ctx.session.trusted:
+                if ctx.session.must_obey:
                     new = step.minimum + step.mask
                 else:  # Replicas get an operand that needs no saturation.
                     corrected = corrected or list(words)

@@ -93,7 +93,7 @@ def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Re
     lazy = _lazy(ctx, mode)
     session = ctx.session
     lazyfree = ctx.engine.lazyfree
-    waits = not (lazy or ctx.ks.unit.depth or session.trusted)
+    waits = not (lazy or ctx.ks.unit.depth or session.must_obey)
     flush(ctx, dbs, lazy=lazy or waits)
     if not waits:
         return OK

@@ -183,9 +183,9 @@ def _is_strict(ctx: NodeContext) -> bool:
     if ctx.ks.replays_exactly:
         # Whether a payload can be corrected depends on a member's own limits. So a Raft leader
         # logs only those that need no correction.
-        return not ctx.session.trusted
+        return not ctx.session.must_obey
     mode = ctx.config.sanitize_dump_payload
-    if mode != "clients" or ctx.session.trusted:
+    if mode != "clients" or ctx.session.must_obey:
         return mode == "yes"
     user = ctx.node.acl.users.get(ctx.session.user or b"")
     return user is None or user.sanitize_payload

@@ -109,7 +109,7 @@ def pfcount(ctx: Context, key: bytes, *others: bytes) -> Reply:
     count = hll.known_count(old)
     if count is None:
         count = _cardinality(old)
-        is_propagated = ctx.engine.role == "master" or ctx.session.trusted
+        is_propagated = ctx.engine.role == "master" or ctx.session.must_obey
         if db.ks.replays_exactly and not is_propagated:
             return count  # A Raft follower's bytes must stay those of its leader.
         hll.remember_count(editable(db, key, old), count)

@@ -336,7 +336,7 @@ def lset(ctx: Context, key: bytes, index: bytes, element: bytes) -> Reply:
     if found is None:
         raise Error(NO_SUCH_KEY)
     at = integer(index)
-    if ctx.session.trusted:  # The sender may be Redis 8.8, which has used only the low 32 bits.
+    if ctx.session.must_obey:  # The sender may be Redis 8.8, which has used only the low 32 bits.
         at = (at + (1 << 31)) % (1 << 32) - (1 << 31)
     if not -len(found.items) <= at < len(found.items):
         found.convert_for(element, ctx.config.list_max_listpack_size)  # Redis converts first

@@ -33,7 +33,7 @@ def exact_ids(ctx: Context, args: Iterable[bytes]) -> list[int]:
     """
     ids = []
     for arg in args:
-        entry_id = parse_id(arg, is_replay=ctx.session.trusted)
+        entry_id = parse_id(arg, is_replay=ctx.session.must_obey)
         if entry_id is None:
             raise Error(INVALID_ID)
         ids.append(entry_id)

@@ -329,7 +329,7 @@ class _ClaimOptions:
         self.last_id = 0
         at = 0
         while at < len(args):
-            entry_id = parse_id(args[at], is_replay=ctx.session.trusted)
+            entry_id = parse_id(args[at], is_replay=ctx.session.must_obey)
             if entry_id is None:
                 break
             self.ids.append(entry_id)

@@ -78,7 +78,7 @@ def xgroup_create(ctx: Context, key: bytes, name: bytes, place: bytes, *options:
         stream = Stream()
     if len(options) > _CREATE_OPTIONS_MAX:
         subcommand_error(ctx)
-    last_id = stream.last_id if place == b"$" else exact_id(place, is_replay=ctx.session.trusted)
+    last_id = stream.last_id if place == b"$" else exact_id(place, is_replay=ctx.session.must_obey)
     if found is None:
         db.put(key, stream)
         db.changed(key, "mkstream", 0)
@@ -110,7 +110,7 @@ def xgroup_setid(ctx: Context, key: bytes, name: bytes, place: bytes, *options: 
     if len(options) > 2:
         subcommand_error(ctx)
     group.last_id = (
-        stream.last_id if place == b"$" else any_id(place, is_replay=ctx.session.trusted)
+        stream.last_id if place == b"$" else any_id(place, is_replay=ctx.session.must_obey)
     )
     group.entries_read = _at_most_added(ctx, stream, count)
     ctx.db.changed(key, "xgroup-setid")

@@ -116,7 +116,7 @@ def _add_once(
         original = None if existing is None else find_original(ctx, existing, message)
         if original is not None:
             return format_id(original)
-        if ctx.session.trusted:
+        if ctx.session.must_obey:
             return None  # The primary found a duplicate; see stream_producers.py.
     return _add(ctx, key, existing, fields, options, message)
 
@@ -428,7 +428,7 @@ def xdel(ctx: Context, key: bytes, *ids: bytes) -> Reply:
 )
 def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
     """Sets a stream's last ID, entries-added counter and maximum deleted ID, for replication."""
-    last = exact_id(last_id, is_replay=ctx.session.trusted)
+    last = exact_id(last_id, is_replay=ctx.session.must_obey)
     entries_added, max_deleted = _xsetid_options(ctx, last, options)
     stream = ctx.db.write_as(key, Stream)
     if stream is None:
@@ -452,7 +452,7 @@ def xsetid(ctx: Context, key: bytes, last_id: bytes, *options: bytes) -> Reply:
     for name, group in stream.groups.items():
         group.forget_deletions()
         # A primary or an AOF sends the groups' counters itself, possibly before this command.
-        if shift and group.entries_read != UNKNOWN and not ctx.session.trusted:
+        if shift and group.entries_read != UNKNOWN and not ctx.session.must_obey:
             # The lag is the difference of the two counters. Redis 8.8 moves only one of them.
             group.entries_read = max(group.entries_read + shift, UNKNOWN)
             propagate_group_position(ctx, key, name, stream, group)
@@ -472,7 +472,7 @@ def _xsetid_options(ctx: Context, last: int, options: Sequence[bytes]) -> tuple[
             if entries_added < 0:
                 raise Error("ERR entries_added must be positive")
         elif word == b"MAXDELETEDID":
-            max_deleted = exact_id(options[at + 1], is_replay=ctx.session.trusted)
+            max_deleted = exact_id(options[at + 1], is_replay=ctx.session.must_obey)
             if last < max_deleted:
                 raise Error(
                     "ERR The ID specified in XSETID is smaller than the provided "

@@ -131,7 +131,7 @@ class Admission:
         The command may overshoot the limit, like any command that was admitted.
         """
         engine = self._engine
-        if engine.ctx.session.trusted or size_bytes <= 0:
+        if engine.ctx.session.must_obey or size_bytes <= 0:
             return
         if engine.ks.unit.depth > 0:
             self._reserve.count(size_bytes)

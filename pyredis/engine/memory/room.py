@@ -8,20 +8,20 @@ if TYPE_CHECKING:
     from pyredis.engine.engine import Engine
     from pyredis.engine.memory.meter import MemoryMeter
 
-_TRUSTED_MS: Final = 100  # A cached sum of the evictable bytes is valid for at least this time.
+_VALID_MS: Final = 100  # A cached sum of the evictable bytes is valid for at least this time.
 # The sum is valid 1 ms longer per this many keys, so that summing takes a tenth of the time.
-_KEYS_PER_TRUSTED_MS: Final = 100
+_KEYS_PER_VALID_MS: Final = 100
 
 
 class Room:
     """Compares a number of bytes with the size of the keys that the policy may evict."""
 
-    __slots__ = ("_engine", "_evictable_bytes", "_memory", "_trusted_until_ms")
+    __slots__ = ("_engine", "_evictable_bytes", "_memory", "_valid_until_ms")
 
     def __init__(self, engine: Engine, memory: MemoryMeter) -> None:
         self._engine = engine
         self._memory = memory
-        self._evictable_bytes = self._trusted_until_ms = 0
+        self._evictable_bytes = self._valid_until_ms = 0
 
     def could_fit(self, growth_bytes: int, *, may_pack: bool) -> bool:
         """Return whether ``growth_bytes`` would fit after eviction. Accounting must be complete.
@@ -50,7 +50,7 @@ class Room:
             return needed_bytes <= (self._memory.data_bytes() or 0) + self._memory.index_bytes
         # A growing transaction asks again and again, so the sum is taken up to twice the need and
         # is cached.
-        is_recent = engine.monotonic_ms < self._trusted_until_ms
+        is_recent = engine.monotonic_ms < self._valid_until_ms
         if not is_recent or (needed_bytes > self._evictable_bytes and not is_full):
             self._sum_volatile_keys(enough_bytes=2 * needed_bytes)
         return needed_bytes <= self._evictable_bytes + self._memory.index_bytes
@@ -64,4 +64,4 @@ class Room:
             if total >= enough_bytes:
                 break
         self._evictable_bytes = total
-        self._trusted_until_ms = engine.monotonic_ms + _TRUSTED_MS + count // _KEYS_PER_TRUSTED_MS
+        self._valid_until_ms = engine.monotonic_ms + _VALID_MS + count // _KEYS_PER_VALID_MS

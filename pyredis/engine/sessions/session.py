@@ -157,6 +157,7 @@ class Session:
         "monitor",
         "multi",
         "multi_sizes",
+        "must_obey",
         "name",
         "names_bytes",
         "no_evict",
@@ -181,7 +182,6 @@ class Session:
         "sent_bytes",
         "shard_channels",
         "tracker",
-        "trusted",
         "unsent_bytes",
         "unsent_pieces",
         "user",
@@ -204,9 +204,9 @@ class Session:
         self.lib_ver = b""
         self.user: bytes | None = b"default"  # None means no ACL restrictions
         self.authenticated = True
-        # A trusted session replays commands that were already accepted: it is the primary or the
-        # AOF loader.
-        self.trusted = False
+        # An *obeyed* session (Redis: ``mustObeyClient``) replays commands that were already
+        # accepted: it is the primary or the AOF loader.
+        self.must_obey = False
         self.restricted: Gate | None = None  # the ACL check of a user with limited permissions
         self.peer_gate: Gate | None = None  # confines another node to its protocol's commands
         self.resp3 = False
@@ -351,7 +351,7 @@ class Session:
         """The client type. It is "master" for the link to the primary, or to a source of slots."""
         if self.replica is not None and self.replica.attached:
             return "replica"
-        if self.trusted and self.peer_gate is None:
+        if self.must_obey and self.peer_gate is None:
             return "master"
         if self.channels or self.patterns or self.shard_channels:
             return "pubsub"

@@ -25,7 +25,7 @@ _PER_ELEMENT: Final = "O(N) if the range holds N elements"
 
 
 def _index(ctx: Context, word: bytes, highest: int = INDEX_MAX) -> int:
-    index = parse_unsigned(c_string(word), is_replay=ctx.session.trusted)
+    index = parse_unsigned(c_string(word), is_replay=ctx.session.must_obey)
     if index is None or index > highest:
         raise Error("ERR invalid array index")
     return index

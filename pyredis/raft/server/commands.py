@@ -107,7 +107,7 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
         raise Error(f"ERR this member has another number of databases: {config.databases}")
     if ctx.ks.unit.depth or not ctx.node.service.is_started:
         raise Error("ERR RAFT HELLO is not possible now")
-    session.trusted = session.no_evict = True
+    session.must_obey = session.no_evict = True
     session.peer_gate = only_raft
     session.name = b"raft-" + encode(sender)
     ctx.engine.refresh(session)

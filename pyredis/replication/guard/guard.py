@@ -160,7 +160,7 @@ class StartupGuard:
         engine = self._engine
         for session in list(engine.sessions.values()):
             # XREAD must not go on waiting for a stream that is back.
-            if session.blocked is not None and not (session.postponed or session.trusted):
+            if session.blocked is not None and not (session.postponed or session.must_obey):
                 engine.kill(session)
         self._replication.saver.count_unsaved_change()
         self._seen_writes, self._loaded = self._writes, self.take_back.position
@@ -208,8 +208,8 @@ class StartupGuard:
         replication = self._replication
         if not replication.hooks.owns_data():
             return machine.Asked(replica.name)
-        is_trusted = replica.name == self._former_primary
-        recorded = None if is_trusted else (self.recorder.before or Record()).position
+        is_former_primary = replica.name == self._former_primary
+        recorded = None if is_former_primary else (self.recorder.before or Record()).position
         offer = offer_of(replica.offers, (replid, offset), loaded=self._loaded, recorded=recorded)
         present = replication.saver.position() or UNWRITTEN
         if offer is not None and present.contains(offer.position):
