@@ -9,8 +9,8 @@ reports other encodings for them.
 
 from pyredis.data.datatypes.registry import type_of
 from pyredis.data.keyspace.database import WRONGTYPE
+from pyredis.data.structures.allocation import allocated_bytes, object_bytes, total_allocated_bytes
 from pyredis.data.structures.hashes import Hash
-from pyredis.data.structures.weight import object_bytes, weight, weights
 from pyredis.engine.context import Context
 from pyredis.engine.sessions.session import Fieldset
 from pyredis.persistence.rdb.payload import dump
@@ -42,7 +42,7 @@ def prepare(ctx: Context, name: bytes, *fields: bytes) -> Reply:
     # Redis lists the fields of such a hash by length, and then by their bytes.
     order = sorted(range(len(fields)), key=lambda place: (len(fields[place]), fields[place]))
     places = {fields[place]: place for place in order}
-    size = weight(name) + weights(fields) + object_bytes(places)
+    size = allocated_bytes(name) + total_allocated_bytes(fields) + object_bytes(places)
     ctx.session.put_fieldset(name, Fieldset(places, size))
     return OK
 

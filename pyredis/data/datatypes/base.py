@@ -11,8 +11,8 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, ClassVar, Final, Protocol, Self
 
 from pyredis.data.codec.encoding import Encoder, Source
+from pyredis.data.structures.allocation import total_allocated_bytes
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.weight import weights
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
@@ -155,7 +155,7 @@ class DataType[V](ABC):
 class Collection(Protocol):
     """A structure that can keep a running total of its elements' memory.
 
-    ``structures/weight.py`` measures the elements.
+    ``structures/allocation.py`` measures the elements.
     """
 
     payload: int | None
@@ -192,7 +192,9 @@ class CollectionType[C: Collection](DataType[C]):
 
     def estimate_payload(self, value: C, samples: int) -> int:
         """Estimate the memory of all elements' byte strings from the first ``samples`` elements."""
-        sampled = sum(weights(islice(column, samples)) for column in self.columns(value))
+        sampled = sum(
+            total_allocated_bytes(islice(column, samples)) for column in self.columns(value)
+        )
         return sampled * len(value) // samples
 
     def encoding(self, value: C, limits: Limits) -> bytes:

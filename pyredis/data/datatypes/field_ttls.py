@@ -18,11 +18,11 @@ from typing import Final
 
 from pyredis.data.codec import blocks, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
+from pyredis.data.structures.allocation import object_bytes
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.keyed import Keyed
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.sets import HASHTABLE, LISTPACK, Set
-from pyredis.data.structures.weight import object_bytes
 from pyredis.protocol.resp import encode_command
 
 type Row = tuple[bytes, ...]

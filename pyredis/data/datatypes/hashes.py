@@ -10,9 +10,9 @@ from pyredis.data.codec.legacy import decode_zipmap
 from pyredis.data.codec.repeated import NO_DUPLICATES
 from pyredis.data.datatypes import field_ttls
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
+from pyredis.data.structures.allocation import index_bytes, instance_bytes, object_bytes
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, ClassVar, Final
 from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
+from pyredis.data.structures.allocation import instance_bytes, object_bytes
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.lists import List
-from pyredis.data.structures.weight import instance_bytes, object_bytes
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest

@@ -48,11 +48,11 @@ from pyredis.data.datatypes.hashes import HashType
 from pyredis.data.datatypes.lists import ListType
 from pyredis.data.datatypes.sets import SetType
 from pyredis.data.datatypes.zsets import ZSetType
+from pyredis.data.structures.allocation import string_bytes
 from pyredis.data.structures.hashes import Hash
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.lists import List
 from pyredis.data.structures.sets import HASHTABLE, INTSET, LISTPACK, Set, is_integer
-from pyredis.data.structures.weight import string_bytes
 from pyredis.data.structures.zset import ZSet
 
 if TYPE_CHECKING:

@@ -9,9 +9,9 @@ from pyredis.data.codec.encoding import Encoder, Source, encode_length
 from pyredis.data.codec.legacy import decode_intset, encode_intset
 from pyredis.data.datatypes import field_ttls
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
+from pyredis.data.structures.allocation import index_bytes, instance_bytes, object_bytes
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.sets import HASHTABLE, INTSET, LISTPACK, Set
-from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest

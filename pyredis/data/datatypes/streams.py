@@ -23,9 +23,9 @@ from pyredis.data.datatypes.base import (
     batched_commands,
 )
 from pyredis.data.datatypes.streams_rdb import decode_stream, encode_stream
+from pyredis.data.structures.allocation import object_bytes
 from pyredis.data.structures.stream_ids import format_id
 from pyredis.data.structures.streams import Stream
-from pyredis.data.structures.weight import object_bytes
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:

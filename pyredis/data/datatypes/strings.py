@@ -10,10 +10,10 @@ from pyredis.data.datatypes.base import (
     Decoder,
     Text,
 )
+from pyredis.data.structures.allocation import string_bytes
 from pyredis.data.structures.limits import Limits
 from pyredis.data.structures.sets import is_integer
 from pyredis.data.structures.strings import STRING_TYPES, RawInteger
-from pyredis.data.structures.weight import string_bytes
 
 if TYPE_CHECKING:
     from pyredis.data.datatypes.digest import Digest

@@ -9,8 +9,8 @@ from pyredis.data.codec import blocks, codes, listpack
 from pyredis.data.codec.encoding import Encoder, Source, encode_double, encode_length
 from pyredis.data.codec.repeated import NO_DUPLICATES
 from pyredis.data.datatypes.base import CollectionType, Decoder, Text, batched_commands
+from pyredis.data.structures.allocation import index_bytes, instance_bytes, object_bytes
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.weight import index_bytes, instance_bytes, object_bytes
 from pyredis.data.structures.zset import ZSet
 from pyredis.protocol.doubles import format_double, format_grisu, parse_double, parse_doubles
 

@@ -10,9 +10,9 @@ All methods are O(1) unless stated otherwise.
 
 from collections.abc import Mapping, Sequence
 
+from pyredis.data.structures.allocation import allocated_bytes, total_allocated_bytes
 from pyredis.data.structures.keyed import Keyed
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.weight import weight, weights
 
 
 class Hash(Keyed):
@@ -65,7 +65,9 @@ class Hash(Keyed):
         fields = self.fields
         new = field not in fields
         if self.payload is not None:
-            self.payload += weight(value) + (weight(field) if new else -weight(fields[field]))
+            self.payload += allocated_bytes(value) + (
+                allocated_bytes(field) if new else -allocated_bytes(fields[field])
+            )
         fields[field] = value
         if not self.hashtable:
             value_max = limits.hash_max_listpack_value
@@ -104,9 +106,9 @@ class Hash(Keyed):
                 value = next(words)
                 old = fields.get(field)
                 if old is None:
-                    self.payload += weight(field) + weight(value)
+                    self.payload += allocated_bytes(field) + allocated_bytes(value)
                 elif len(old) != len(value):
-                    self.payload += weight(value) - weight(old)
+                    self.payload += allocated_bytes(value) - allocated_bytes(old)
                 fields[field] = value
         if len(fields) > entries_max or len(pairs) // 2 > entries_max:
             self.hashtable = True
@@ -121,7 +123,7 @@ class Hash(Keyed):
         if field not in self.fields:
             return False
         if self.payload is not None:
-            self.payload -= weight(field) + weight(self.fields[field])
+            self.payload -= allocated_bytes(field) + allocated_bytes(self.fields[field])
         del self.fields[field]
         if self.index is not None:
             self.index.discard(field)
@@ -131,7 +133,7 @@ class Hash(Keyed):
 
     def elements_bytes(self) -> int:
         """Compute the memory used by fields and values, in bytes. O(n)."""
-        return weights(self.fields) + weights(self.fields.values())
+        return total_allocated_bytes(self.fields) + total_allocated_bytes(self.fields.values())
 
     # Methods required by Keyed
 

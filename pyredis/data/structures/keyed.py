@@ -34,7 +34,7 @@ class Keyed:
 
     def __init__(self) -> None:
         self.index: KeyIndex | None = None
-        self.payload: int | None = None  # bytes used by the elements; see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see allocation.py
         self.deadlines: Deadlines[bytes] | None = None
 
     def __len__(self) -> int:

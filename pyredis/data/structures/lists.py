@@ -26,7 +26,7 @@ from itertools import islice
 from operator import indexOf
 from typing import TYPE_CHECKING, Final
 
-from pyredis.data.structures.weight import weights
+from pyredis.data.structures.allocation import total_allocated_bytes
 
 if TYPE_CHECKING:
     from pyredis.data.structures.limits import Limits
@@ -133,7 +133,7 @@ class List:
     def __init__(self) -> None:
         """Create an empty list."""
         self.items: Items = []
-        self.payload: int | None = None  # bytes used by the elements; see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see allocation.py
         self.size: int | None = _EMPTY_BYTES
 
     @classmethod
@@ -350,7 +350,7 @@ class List:
 
     def elements_bytes(self) -> int:
         """Compute the memory used by the entries, in bytes. O(n)."""
-        return weights(self.items)
+        return total_allocated_bytes(self.items)
 
     # Encoding
 
@@ -372,7 +372,7 @@ class List:
     def _grow(self, values: Sequence[bytes], fill: int) -> None:
         """Update the sizes and the encoding for values that are about to be added."""
         if self.payload is not None:
-            self.payload += weights(values)
+            self.payload += total_allocated_bytes(values)
         size = self.size
         if size is None:
             return
@@ -394,7 +394,7 @@ class List:
     def _shrink(self, values: Sequence[bytes], fill: int) -> None:
         """Update the sizes and the encoding for values that were just removed."""
         if self.payload is not None:
-            self.payload -= weights(values)
+            self.payload -= total_allocated_bytes(values)
         items = self.items
         if self.size is None:
             if len(items) <= RECOUNT:

@@ -23,9 +23,9 @@ from itertools import filterfalse, islice
 from random import Random
 from typing import Final
 
+from pyredis.data.structures.allocation import allocated_bytes, total_allocated_bytes
 from pyredis.data.structures.keyed import Keyed
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.weight import weight, weights
 
 INTSET: Final = 0
 LISTPACK: Final = 1
@@ -120,7 +120,7 @@ class Set(Keyed):
                 if index is not None:
                     index.add(member)
                 if self.payload is not None:
-                    self.payload += weight(member)
+                    self.payload += allocated_bytes(member)
         return len(held) - before
 
     def expect(self, members: Sequence[bytes], limits: Limits) -> None:
@@ -172,7 +172,7 @@ class Set(Keyed):
         if self.index is not None:
             self.index.discard(member)
         if self.payload is not None:
-            self.payload -= weight(member)
+            self.payload -= allocated_bytes(member)
         if self.deadlines is not None:
             self.deadlines.discard(member)
         return True
@@ -188,7 +188,7 @@ class Set(Keyed):
             member = index.pop(rng)
         del self.members[member]
         if self.payload is not None:
-            self.payload -= weight(member)
+            self.payload -= allocated_bytes(member)
         if self.deadlines is not None:
             self.deadlines.discard(member)
         return member
@@ -200,7 +200,7 @@ class Set(Keyed):
 
     def elements_bytes(self) -> int:
         """Compute the memory used by the members, in bytes. O(n)."""
-        return weights(self.members)
+        return total_allocated_bytes(self.members)
 
     # Methods required by Keyed
 

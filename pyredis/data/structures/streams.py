@@ -41,10 +41,10 @@ from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Final
 
+from pyredis.data.structures.allocation import UNIT_BYTES, total_allocated_bytes
 from pyredis.data.structures.lists import entries_bytes, entry_bytes, integer_bytes, measure
 from pyredis.data.structures.stream_groups import COUNT_MAX, ConsumerGroup
 from pyredis.data.structures.stream_ids import ID_MAX, SEQ_MAX
-from pyredis.data.structures.weight import UNIT_BYTES, weights
 
 if TYPE_CHECKING:
     from pyredis.data.structures.limits import Limits
@@ -200,14 +200,14 @@ class StreamNode:
         for content in self.entries[start:stop]:
             tuple_bytes = _TUPLE_BYTES + _POINTER_BYTES * len(content)
             total += (tuple_bytes + UNIT_BYTES - 1) // UNIT_BYTES * UNIT_BYTES  # rounded up
-            total += weights(content[1::2] if content[0::2] == names else content)
+            total += total_allocated_bytes(content[1::2] if content[0::2] == names else content)
         return total + (_ID_BYTES + 2 * _POINTER_BYTES) * len(self.ids[start:stop])
 
     def frame_bytes(self) -> int:
         """Return the bytes used by the node itself, including the shared field names."""
         names = self.fields
         size = _NODE_BYTES + _TUPLE_BYTES + _POINTER_BYTES * len(names)
-        return size + weights(names)
+        return size + total_allocated_bytes(names)
 
     def drop(self, start: int, stop: int) -> None:
         """Delete the entries at the indexes in [start, stop)."""
@@ -275,7 +275,7 @@ class Stream:
         self.entries_added = 0
         self.groups: dict[bytes, ConsumerGroup] = {}
         self.producers: Producers | None = None  # until XADD IDMP or XCFGSET needs it
-        self.payload: int | None = None  # bytes used by the elements; see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see allocation.py
 
     def __len__(self) -> int:
         return self.length

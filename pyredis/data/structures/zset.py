@@ -40,9 +40,9 @@ from random import Random
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.base.starting import load
+from pyredis.data.structures.allocation import allocated_bytes, total_allocated_bytes
 from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.scan_order import ScanHash
-from pyredis.data.structures.weight import weight, weights
 from pyredis.protocol.doubles import parse_range_double
 
 if TYPE_CHECKING:
@@ -126,7 +126,7 @@ class ZSet:
         self.scores: dict[bytes, float] = {}
         self.order: list[Entry] | SortedList = []
         self.skiplist = False
-        self.payload: int | None = None  # bytes used by the elements; see weight.py
+        self.payload: int | None = None  # bytes used by the elements; see allocation.py
         self.index: KeyIndex | None = None  # built by the first ZSCAN of a large set
 
     @classmethod
@@ -190,7 +190,7 @@ class ZSet:
             if self.index is not None:
                 self.index.add(member)
             if self.payload is not None:
-                self.payload += weight(member)
+                self.payload += allocated_bytes(member)
             return NEW
         if old == score:
             return SAME
@@ -224,7 +224,7 @@ class ZSet:
         if self.index is not None:
             self.index.discard(member)
         if self.payload is not None:
-            self.payload -= weight(member)
+            self.payload -= allocated_bytes(member)
         return True
 
     def pop(self, highest: bool) -> Entry:
@@ -233,7 +233,7 @@ class ZSet:
         if self.index is not None:
             self.index.discard(member)
         if self.payload is not None:
-            self.payload -= weight(member)
+            self.payload -= allocated_bytes(member)
         return self.scores.pop(member), member
 
     def pop_many(self, highest: bool, count: int) -> list[Entry]:
@@ -263,12 +263,12 @@ class ZSet:
             if index is not None:
                 index.discard(member)
             if self.payload is not None:
-                self.payload -= weight(member)
+                self.payload -= allocated_bytes(member)
         return entries
 
     def elements_bytes(self) -> int:
         """Compute the memory used by the members, in bytes. O(n)."""
-        return weights(self.scores)
+        return total_allocated_bytes(self.scores)
 
     # Reading
 

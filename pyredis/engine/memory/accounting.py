@@ -12,7 +12,7 @@ counted, a single insertion could cause a third of all keys to be evicted. Each 
 charged a constant from the middle of the measured range.
 
 A value is measured in O(1), because collections track their payload
-(``data/structures/weight.py``).
+(``data/structures/allocation.py``).
 
 A server without ``maxmemory`` does no accounting; ``counted_bytes`` then measures a small dataset
 on demand. With ``maxmemory``, each database reports every write to its ``MemoryAccount``, which
@@ -41,7 +41,7 @@ from pyredis.data.keyspace.database import Database
 from pyredis.data.keyspace.keyspace import NO_LIMIT
 from pyredis.data.keyspace.observers import set_account
 from pyredis.data.keyspace.packing import IMMUTABLE_CLASSES
-from pyredis.data.structures.weight import string_bytes, weight
+from pyredis.data.structures.allocation import allocated_bytes, string_bytes
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Clock
@@ -58,7 +58,7 @@ _Keys = dict[bytes, None]
 
 def key_bytes(db: Database, key: bytes) -> int:
     """Return the memory size of a key without its value: name, table entry and TTL."""
-    return weight(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
+    return allocated_bytes(key) + KEY_BYTES + (EXPIRY_BYTES if key in db.expires else 0)
 
 
 def entry_bytes(db: Database, key: bytes) -> int:
@@ -128,7 +128,7 @@ class MemoryAccount:
         if old is None:
             if self.pending:
                 self.initial_sizes.setdefault(key, 0)
-            growth = weight(key) + KEY_BYTES
+            growth = allocated_bytes(key) + KEY_BYTES
         else:
             growth = -self._release(key, old)
         if type(new) in IMMUTABLE_CLASSES:
@@ -155,7 +155,7 @@ class MemoryAccount:
 
     def removed(self, key: bytes, old: Value) -> None:
         """Record that ``key``, whose value was ``old``, has been deleted."""
-        freed = weight(key) + KEY_BYTES + self._release(key, old)
+        freed = allocated_bytes(key) + KEY_BYTES + self._release(key, old)
         self._grow(-freed)
 
     def _release(self, key: bytes, old: Value) -> int:
@@ -208,7 +208,7 @@ class MemoryAccount:
         found_bytes = 0
         for _ in range(count):
             key = self.pending.pop()
-            found_bytes += weight(key) + KEY_BYTES
+            found_bytes += allocated_bytes(key) + KEY_BYTES
             if key in self.initial_sizes:
                 found_bytes += self.initial_sizes[key]
             elif self._is_mutable(key):
@@ -312,7 +312,7 @@ def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
             visits += record.measure_effort(value)
             if visits > visits_max:
                 return None
-            total += weight(key) + KEY_BYTES + record.memory_bytes(value)
+            total += allocated_bytes(key) + KEY_BYTES + record.memory_bytes(value)
     return total
 
 
@@ -320,5 +320,5 @@ def recount(db: Database) -> int:
     """Measure a database's keys, values and TTLs from scratch. O(all elements)."""
     total = len(db.expires) * EXPIRY_BYTES
     for key, value in db.data.items():
-        total += weight(key) + KEY_BYTES + type_of(value).recount_bytes(value)
+        total += allocated_bytes(key) + KEY_BYTES + type_of(value).recount_bytes(value)
     return total

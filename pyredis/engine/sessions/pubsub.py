@@ -10,7 +10,7 @@ Source: redis.io, "Redis Pub/Sub" and "Redis keyspace notifications".
 from collections.abc import Callable
 from typing import Any, Final
 
-from pyredis.data.structures.weight import weight
+from pyredis.data.structures.allocation import allocated_bytes
 from pyredis.engine.sessions.session import Session
 from pyredis.protocol.glob import compile_glob
 from pyredis.protocol.resp import NO_REPLY, Pushes, PushReply, Replies, encode
@@ -58,14 +58,14 @@ class PubSub:
             self._matchers[pattern] = compile_glob(pattern)
         added = _add(self.patterns, session.patterns, session, pattern)
         if added:
-            session.names_bytes += weight(pattern) + _MATCHER_BYTES
+            session.names_bytes += allocated_bytes(pattern) + _MATCHER_BYTES
         return added
 
     def punsubscribe(self, session: Session, pattern: bytes) -> bool:
         """Unsubscribe a session from a pattern; return False if it was not subscribed."""
         dropped = _drop(self.patterns, session.patterns, session, pattern)
         if dropped:
-            session.names_bytes -= weight(pattern) + _MATCHER_BYTES
+            session.names_bytes -= allocated_bytes(pattern) + _MATCHER_BYTES
         if pattern not in self.patterns:
             self._matchers.pop(pattern, None)
         return dropped
@@ -126,7 +126,7 @@ def _add(
     if name in own:
         return False
     own[name] = session.user
-    session.names_bytes += weight(name) + _ENTRY_BYTES
+    session.names_bytes += allocated_bytes(name) + _ENTRY_BYTES
     if name in registry:
         registry[name][session] = None
     else:
@@ -143,7 +143,7 @@ def _drop(
     if name not in own:
         return False
     del own[name]
-    session.names_bytes -= weight(name) + _ENTRY_BYTES
+    session.names_bytes -= allocated_bytes(name) + _ENTRY_BYTES
     sessions = registry[name]
     del sessions[session]
     if not sessions:

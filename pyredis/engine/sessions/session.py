@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, Literal, NamedTuple, Pro
 
 from pyredis.base.interfaces.machine import Address, ShellConnection
 from pyredis.base.sizes import instance_size
-from pyredis.data.structures.weight import OBJECT_BYTES, request_weight
+from pyredis.data.structures.allocation import OBJECT_BYTES, queued_request_bytes
 from pyredis.protocol.requests import RequestReader
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class Blocked:
     since_ns: int
     number: int  # the sequence number of this wait
     group: dict[Session, None]  # the ``Waiters.for_*`` group that the session is in
-    weight: int | None = None  # memory used by the wait, in bytes; computed on first use
+    allocated_bytes: int | None = None  # memory used by the wait; computed on first use
 
 
 class QueueSize(NamedTuple):
@@ -280,11 +280,11 @@ class Session:
         """
         if self.multi is None:
             return _EMPTY_QUEUE
-        measured, length, weight = self.multi_sizes
+        measured, length, allocated_bytes = self.multi_sizes
         for _, argv in self.multi[measured:]:
             length += sum(map(len, argv))
-            weight += request_weight(argv)
-        self.multi_sizes = QueueSize(len(self.multi), length, weight)
+            allocated_bytes += queued_request_bytes(argv)
+        self.multi_sizes = QueueSize(len(self.multi), length, allocated_bytes)
         return self.multi_sizes
 
     def end_transaction(self) -> None:
@@ -330,10 +330,10 @@ class Session:
             total += len(self.name) + len(self.lib_name) + len(self.lib_ver)
         blocked = self.blocked
         if blocked is not None:
-            if blocked.weight is None:
+            if blocked.allocated_bytes is None:
                 keys = len(blocked.block.keys)
-                blocked.weight = request_weight(blocked.argv) + _QUEUE_BYTES * keys
-            total += blocked.weight
+                blocked.allocated_bytes = queued_request_bytes(blocked.argv) + _QUEUE_BYTES * keys
+            total += blocked.allocated_bytes
         return total
 
     @property

@@ -42,9 +42,9 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
+from pyredis.data.structures.allocation import allocated_bytes
 from pyredis.data.structures.index import KeyIndex
 from pyredis.data.structures.prefixes import Prefixes
-from pyredis.data.structures.weight import weight
 from pyredis.protocol.resp import PushReply, encode
 
 if TYPE_CHECKING:
@@ -184,7 +184,7 @@ class Tracking:
         if tracker.prefixes.of(name) == name:
             return
         tracker.prefixes.add(name)
-        session.names_bytes += weight(name) + _PREFIX_BYTES
+        session.names_bytes += allocated_bytes(name) + _PREFIX_BYTES
         prefix = self.prefixes.get(name)
         if prefix is None:
             prefix = self.prefixes[name] = Prefix()
@@ -207,7 +207,7 @@ class Tracking:
         if self.keys and tracker.mode != "bcast":
             self._stopped[session] = None
         for name in tracker.prefixes:
-            session.names_bytes -= weight(name) + _PREFIX_BYTES
+            session.names_bytes -= allocated_bytes(name) + _PREFIX_BYTES
             clients = self.prefixes[name].clients
             del clients[session]
             if not clients:

@@ -11,7 +11,7 @@ Source: redis.io, "Transactions".
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from pyredis.data.structures.weight import weight
+from pyredis.data.structures.allocation import allocated_bytes
 
 if TYPE_CHECKING:
     from pyredis.data.keyspace.database import Database
@@ -38,7 +38,7 @@ class Watches:
         if (db, key) in session.watching:
             return
         session.watching[db, key] = db.is_expired(key)
-        session.names_bytes += weight(key) + _ENTRY_BYTES
+        session.names_bytes += allocated_bytes(key) + _ENTRY_BYTES
         db.watched.setdefault(key, set()).add(session)
         is_first = not self.sessions
         self.sessions.add(session)
@@ -50,7 +50,7 @@ class Watches:
         if not session.watching:
             return
         for db, key in session.watching:
-            session.names_bytes -= weight(key) + _ENTRY_BYTES
+            session.names_bytes -= allocated_bytes(key) + _ENTRY_BYTES
             watchers = db.watched[key]
             watchers.discard(session)
             if not watchers:

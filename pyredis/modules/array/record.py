@@ -13,8 +13,8 @@ from pyredis.data.codec import codes
 from pyredis.data.codec.encoding import Encoder, Source, encode_double, encode_length
 from pyredis.data.datatypes.base import DataType, Decoder, Text, batched_commands
 from pyredis.data.datatypes.registry import register
+from pyredis.data.structures.allocation import total_allocated_bytes
 from pyredis.data.structures.limits import Limits
-from pyredis.data.structures.weight import weights
 from pyredis.modules.array.numbers import float_text, inline_number
 from pyredis.modules.array.sparse import INDEX_MAX, SparseArray
 from pyredis.protocol.resp import encode_command
@@ -116,7 +116,11 @@ class ArrayType(DataType[SparseArray]):
         return frame + value.payload
 
     def recount_bytes(self, value: SparseArray) -> int:
-        return self.memory_bytes(value) - value.payload + weights(text for _, text in value.items())
+        return (
+            self.memory_bytes(value)
+            - value.payload
+            + total_allocated_bytes(text for _, text in value.items())
+        )
 
     def rdb_type(self, value: SparseArray, version: int) -> int:
         return codes.ARRAY

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from sortedcontainers import SortedDict
 
-from pyredis.data.structures.weight import weight, weights
+from pyredis.data.structures.allocation import allocated_bytes, total_allocated_bytes
 
 INDEX_MAX: Final = (1 << 64) - 2
 """The highest index. The length and the cursor, which may be one more, still fit in 64 bits."""
@@ -76,9 +76,9 @@ class SparseArray:
             found = self.slices[number] = Slice(array("H"), [])
         offsets, values = found
         at = bisect_left(offsets, offset)
-        self.payload += weight(value)
+        self.payload += allocated_bytes(value)
         if at < len(offsets) and offsets[at] == offset:
-            self.payload -= weight(values[at])
+            self.payload -= allocated_bytes(values[at])
             values[at] = value
             return False
         offsets.insert(at, offset)
@@ -96,7 +96,7 @@ class SparseArray:
         for base, piece, part in list(self._parts(start, end)):
             removed = piece.values[part]
             self.count -= len(removed)
-            self.payload -= weights(removed)
+            self.payload -= total_allocated_bytes(removed)
             del piece.offsets[part], piece.values[part]
             if not piece.values:
                 del self.slices[base // self.slice_size]

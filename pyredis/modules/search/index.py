@@ -13,8 +13,8 @@ from hashlib import blake2b
 from itertools import starmap
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from pyredis.data.structures.allocation import total_allocated_bytes
 from pyredis.data.structures.geohash import hash_at
-from pyredis.data.structures.weight import weights
 from pyredis.modules.json.document import Document
 from pyredis.modules.search import documents
 from pyredis.modules.search.analysis import LANGUAGES, lowercase, tags_of
@@ -311,7 +311,7 @@ def _definition_bytes(definition: Definition) -> int:
     strings += [getattr(definition, attribute) or b"" for attribute in INDEX_STRINGS.values()]
     for field in definition.fields:
         strings += [field.path, field.name]
-    return _FIELD_BYTES * len(definition.fields) + weights(strings)
+    return _FIELD_BYTES * len(definition.fields) + total_allocated_bytes(strings)
 
 
 def _optional(content: Content, path: bytes | None) -> bytes | None:

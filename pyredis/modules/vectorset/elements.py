@@ -23,7 +23,7 @@ from pyredis.data.codec.module_data import Field, FieldReader, require
 from pyredis.data.datatypes.base import Text
 from pyredis.data.datatypes.digest import Digest
 from pyredis.data.datatypes.registry import register
-from pyredis.data.structures.weight import weight, weight_of_length
+from pyredis.data.structures.allocation import allocated_bytes, allocated_bytes_for
 from pyredis.modules.family import OpaqueType
 from pyredis.modules.vectorset.graph import LEVEL_MAX, SKETCH_DIMENSIONS, Graph, GraphNode
 from pyredis.modules.vectorset.vectors import (
@@ -93,7 +93,7 @@ class VectorSet:
 
 
 def _strings_bytes(node: GraphNode) -> int:
-    return weight(node.name) + weight(node.attributes)
+    return allocated_bytes(node.name) + allocated_bytes(node.attributes)
 
 
 def _integers(node: GraphNode, vector: Vector, m: int) -> list[int]:
@@ -189,7 +189,7 @@ class VectorSetType(OpaqueType[VectorSet]):
     def memory_bytes(self, value: VectorSet, samples: int = 0) -> int:
         graph = value.graph
         node_bytes = _NODE_BYTES + 4 * min(graph.dimensions, SKETCH_DIMENSIONS)
-        node_bytes += weight_of_length(graph.quantization.size_bytes(graph.dimensions))
+        node_bytes += allocated_bytes_for(graph.quantization.size_bytes(graph.dimensions))
         matrix_bytes = 0 if value.projection is None else len(value.projection.matrix)
         return _SET_BYTES + matrix_bytes + node_bytes * len(value.uids) + value.payload
 

@@ -10,7 +10,7 @@ from pyredis.data.codec.module_data import Field, FieldReader
 from pyredis.data.datatypes.base import Text, batched_commands
 from pyredis.data.datatypes.module_type import ModuleType
 from pyredis.data.datatypes.registry import register
-from pyredis.data.structures.weight import INT_BYTES, object_bytes, weight
+from pyredis.data.structures.allocation import INT_BYTES, allocated_bytes, object_bytes
 from pyredis.engine.context import Context
 from pyredis.protocol.resp import Error, Reply
 from pyredis.protocol.specs.registry import CommandGroup, first
@@ -27,7 +27,7 @@ class Tally:
 
     def set(self, name: bytes, count: int) -> None:
         if name not in self.counts:
-            self.entries_bytes += weight(name) + INT_BYTES
+            self.entries_bytes += allocated_bytes(name) + INT_BYTES
         self.counts[name] = count
 
 

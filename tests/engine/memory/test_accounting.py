@@ -11,7 +11,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
 from pyredis.data.datatypes.registry import type_of
-from pyredis.data.structures.weight import weight, weights
+from pyredis.data.structures.allocation import allocated_bytes, total_allocated_bytes
 from pyredis.engine.memory.accounting import MemoryAccounting
 from tests.support import ROOT, EngineClient, new_client
 
@@ -188,12 +188,14 @@ def test_zsets_that_outgrow_a_plain_list_are_accounted() -> None:
     client.node.accounting._check()
 
 
-def test_weight_rounds_up_to_the_allocation_size() -> None:
+def test_the_allocated_size_is_rounded_up() -> None:
     sizes = [*range(70), 1000, 5000]
     for size in sizes:
         held = sys.getsizeof(bytes(size))
-        assert weight(bytes(size)) == (-(-held // 16) * 16 if size > 1 else 0)
-    assert weights(map(bytes, sizes)) == sum(weight(bytes(size)) for size in sizes)
+        assert allocated_bytes(bytes(size)) == (-(-held // 16) * 16 if size > 1 else 0)
+    assert total_allocated_bytes(map(bytes, sizes)) == sum(
+        allocated_bytes(bytes(size)) for size in sizes
+    )
 
 
 def test_databases_have_an_account_only_under_a_limit(client: EngineClient) -> None:

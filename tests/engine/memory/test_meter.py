@@ -11,7 +11,7 @@ from pyredis.base.interfaces.system import ManualClock
 from pyredis.commands.table import command_table
 from pyredis.config.config import Config
 from pyredis.data.datatypes.registry import type_of
-from pyredis.data.structures.weight import string_bytes
+from pyredis.data.structures.allocation import string_bytes
 from pyredis.engine.engine import Engine
 from pyredis.engine.host import Host, MemoryUse
 from pyredis.node.node import DataNode

@@ -12,7 +12,7 @@ from enum import Enum, auto
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple, assert_never
 
-from pyredis.data.structures.weight import object_bytes
+from pyredis.data.structures.allocation import object_bytes
 from pyredis.modules.search.aggregation import request as syntax
 from pyredis.modules.search.aggregation.expressions import GRAMMAR, Expression, parse_expression
 from pyredis.modules.search.aggregation.steps import SCORE, Execution, Row

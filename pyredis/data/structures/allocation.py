@@ -1,10 +1,10 @@
-"""The memory footprint (*weight*) of byte strings and other objects in CPython.
+"""The allocated size of byte strings and other objects in CPython.
 
 A ``bytes`` object has 33 bytes of overhead and the allocator works in units of 16, so a string of n
 bytes uses n + 33 rounded up to a multiple of 16. Strings of length 0 or 1 are shared within the
 process and count as 0.
 
-Collections track the total weight of their elements in ``payload`` for
+Collections track the total allocated size of their elements in ``payload`` for
 ``pyredis.engine.memory.accounting``. It is None until first computed; from then on every method
 that adds or removes elements updates it. While it is None, the only cost is one comparison.
 """
@@ -32,8 +32,8 @@ def _rounded_up(size_bytes: int) -> int:
     return (size_bytes + UNIT_BYTES - 1) // UNIT_BYTES * UNIT_BYTES
 
 
-class _WeightsByLength(dict[int, int]):
-    """The weight of a byte string of each length. Looking it up needs no call in Python."""
+class _SizesByLength(dict[int, int]):
+    """The allocated size of a byte string of each length. Looking it up needs no call in Python."""
 
     def __missing__(self, length: int) -> int:
         found = _rounded_up(_BYTES_OVERHEAD + length) if length > 1 else 0
@@ -42,22 +42,22 @@ class _WeightsByLength(dict[int, int]):
         return found
 
 
-weight_of_length: Final = _WeightsByLength().__getitem__
+allocated_bytes_for: Final = _SizesByLength().__getitem__
 
 
-def weight(data: bytes) -> int:
+def allocated_bytes(data: bytes) -> int:
     """Return the memory used by a byte string, in bytes."""
-    return weight_of_length(len(data))
+    return allocated_bytes_for(len(data))
 
 
-def weights(items: Iterable[bytes]) -> int:
+def total_allocated_bytes(items: Iterable[bytes]) -> int:
     """Return the total memory used by the byte strings, in bytes. O(n)."""
-    return sum(map(weight_of_length, map(len, items)))
+    return sum(map(allocated_bytes_for, map(len, items)))
 
 
-def request_weight(argv: Sequence[bytes]) -> int:
+def queued_request_bytes(argv: Sequence[bytes]) -> int:
     """Return the memory used by a queued command, in bytes. O(arguments)."""
-    return _REQUEST_BYTES + 8 * len(argv) + weights(argv)
+    return _REQUEST_BYTES + 8 * len(argv) + total_allocated_bytes(argv)
 
 
 def object_bytes(obj: object) -> int:
@@ -74,7 +74,7 @@ def instance_bytes(kind: type) -> int:
 def string_bytes(value: bytes | bytearray | int) -> int:
     """Return the memory size of a string value."""
     if type(value) is bytes:
-        return weight(value)
+        return allocated_bytes(value)
     return INT_BYTES if type(value) is int else object_bytes(value)
 
 
