@@ -72,7 +72,7 @@ class Context:
             wire = memo[key] = Wire([encode(make(), resp3=self.resp3)])
         return wire
 
-    def require_room_for(self, key: bytes, value: Value, db: Database | None = None) -> None:
+    def require_memory_for(self, key: bytes, value: Value, db: Database | None = None) -> None:
         """Raise Error if replacing the key's value by ``value`` cannot fit into ``maxmemory``.
 
         This is for a value that can be much larger than the request, such as the union of two sets.
@@ -80,7 +80,7 @@ class Context:
         if self.config.maxmemory:
             old = (self.db if db is None else db).data.get(key)
             freed_bytes = 0 if old is None else type_of(old).memory_bytes(old)
-            self.engine.require_room(type_of(value).memory_bytes(value) - freed_bytes)
+            self.engine.require_memory(type_of(value).memory_bytes(value) - freed_bytes)
 
     def propagate(self, *argv: bytes, only: FeedKind | None = None) -> None:
         """Propagate this command to replicas and the AOF instead of the request.

@@ -117,8 +117,8 @@ class Hooks:
         self.on_input: Callable[[int], None] = lambda size_bytes: None  # called by the shell
         # A handler calls this before it stores far more bytes than its request has. It raises an
         # OOM error if they cannot fit.
-        self.require_room: Callable[[int], None] = lambda size_bytes: None
-        self.require_index_room: Callable[[Iterable[list[bytes]]], None] = lambda requests: None
+        self.require_memory: Callable[[int], None] = lambda size_bytes: None
+        self.require_index_memory: Callable[[Iterable[list[bytes]]], None] = lambda requests: None
         self.poll_clients: Callable[[], None] = lambda: None  # set by the shell, for busy scripts
         self.enable_nagle: Callable[[Session], None] = lambda session: None  # set by the shell
         # Set by a shell whose disk is slow; see ``StateMachineComponent.send_now``.

@@ -97,7 +97,7 @@ def existing[F: Filter](ctx: Context, key: bytes, kind: type[F]) -> F:
 def admission(ctx: Context, value: Filter) -> Admission:
     """Return the check that the server has room for the tables that a command adds to a filter."""
     old_count = len(value.tables)
-    return lambda size: ctx.engine.require_room(size - sum(map(len, value.tables[:old_count])))
+    return lambda size: ctx.engine.require_memory(size - sum(map(len, value.tables[:old_count])))
 
 
 def propagate_admitted(
@@ -178,7 +178,7 @@ def load_chunk(
             value = kind.blank(data)
         except ValueError:
             raise Error(_BAD_DATA) from None
-        ctx.engine.require_room(value.table_bytes)
+        ctx.engine.require_memory(value.table_bytes)
         ctx.db.put(key, value)
     elif value is None:
         raise Error(NOT_FOUND)

@@ -30,7 +30,7 @@ class Search:
         self._engine = engine
         self._memory = memory
         self._catalog: Catalog | None = None
-        engine.require_index_room = self._require_room
+        engine.require_index_memory = self._require_memory
 
     def catalog(self) -> Catalog:
         """Return the catalog, which the first call creates."""
@@ -38,13 +38,13 @@ class Search:
             self._catalog = load(_CATALOG_MODULE).Catalog(self._engine, self._memory)
         return self._catalog
 
-    def _require_room(self, requests: Iterable[Sequence[bytes]]) -> None:
+    def _require_memory(self, requests: Iterable[Sequence[bytes]]) -> None:
         """Raise Error if the index entries for these writes cannot fit into ``maxmemory``.
 
         The index of a text can take ten times as much memory as the text itself.
         """
         if self._catalog is not None and self._engine.config.maxmemory:
-            self._engine.require_room(self._catalog.expected_bytes(requests))
+            self._engine.require_memory(self._catalog.expected_bytes(requests))
 
     def statistics(self) -> dict[str, int]:
         """Return the fields of INFO's section ``search``."""

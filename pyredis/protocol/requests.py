@@ -272,8 +272,8 @@ class RequestReader:
         buffer = self._buffer
         if not buffer:
             return 0  # emptying a bytearray frees its memory
-        room = size_of(buffer) - size_of(bytearray())
-        return max(0, room - 1 - len(buffer) + self._pos)  # one byte is the terminating NUL
+        capacity = size_of(buffer) - size_of(bytearray())
+        return max(0, capacity - 1 - len(buffer) + self._pos)  # one byte is the terminating NUL
 
     def memory_bytes(self, argument_bytes: int) -> int:
         """Return the memory used by buffered input, given the overhead of a parsed argument.

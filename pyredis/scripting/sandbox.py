@@ -105,7 +105,7 @@ class Sandbox:
         """Return whether Lua can allocate this many bytes and keep its safety margin of memory."""
         return self.used_bytes() + bytes_wanted < MEMORY_MAX_BYTES - RESERVE_BYTES
 
-    def _has_room(self, bytes_wanted: int) -> bool:
+    def _has_memory_for(self, bytes_wanted: int) -> bool:
         """Return whether the bytes fit, collecting garbage if needed. Use only between scripts."""
         if self.fits(bytes_wanted):
             return True
@@ -160,7 +160,7 @@ class Sandbox:
 
     def compile(self, text: bytes, name: bytes) -> tuple[Any, bytes]:
         """Compile Lua source. Return (chunk, b"") on success and (None, message) on failure."""
-        if not self._has_room(20 * len(text)):
+        if not self._has_memory_for(20 * len(text)):
             return None, NO_MEMORY
         try:
             found = self._compile(text, name)
@@ -179,7 +179,7 @@ class Sandbox:
         bytes_wanted = 100 * len(args)
         for arg in args:
             bytes_wanted += len(arg)
-        if not (self.fits(bytes_wanted) or self._has_room(bytes_wanted)):
+        if not (self.fits(bytes_wanted) or self._has_memory_for(bytes_wanted)):
             return _failure(NO_MEMORY)
         in_slices = len(args) > _FEW  # Lua then fetches the arguments, and gets only their number
         try:

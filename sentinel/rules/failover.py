@@ -105,11 +105,11 @@ def reconf_slaves(group: Group, now_ms: int) -> None:
     # A replica may be unable to serve reads while it synchronizes, so only a few do at a time. One
     # that fails meanwhile keeps its turn, and can hold up the others until ``failover-timeout``.
     syncing = group.replicas_at(Reconf.SENT, Reconf.IN_PROGRESS)
-    room = group.settings.parallel_syncs - len(syncing)
-    if room > 0:
+    free_turns = group.settings.parallel_syncs - len(syncing)
+    if free_turns > 0:
         _give_up_on_unresponsive(group, now_ms)
         waiting = _connected(group.replicas_at(Reconf.NONE))
-        _point_at_target(group, now_ms, waiting[:room], ReconfigurationReason.NEW_PRIMARY)
+        _point_at_target(group, now_ms, waiting[:free_turns], ReconfigurationReason.NEW_PRIMARY)
     if _has_timed_out(group, now_ms):
         group.notify_reconf("warning", "+failover-end-for-timeout")
         waiting = _connected(group.replicas_at(Reconf.NONE, Reconf.IN_PROGRESS))

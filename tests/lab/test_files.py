@@ -51,7 +51,7 @@ def test_without_a_directory_sync_the_old_file_may_return(
 def test_a_full_disk_leaves_the_old_file() -> None:
     files = SimFiles()
     files.install(PATH, b"old")
-    files.disk.room_bytes = 2
+    files.disk.free_bytes = 2
     with pytest.raises(OSError, match="No space left"):
         files.replace(PATH, b"new")
     assert files.read(PATH) == b"old"

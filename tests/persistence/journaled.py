@@ -33,4 +33,4 @@ class FreeingDisk(SimDisk):
     def remove(self, name):
         size = self.size(name)
         super().remove(name)
-        self.room_bytes = None if self.room_bytes is None else self.room_bytes + size
+        self.free_bytes = None if self.free_bytes is None else self.free_bytes + size

@@ -25,7 +25,7 @@ def test_both_base_formats_hold_all_data(preamble: str, suffix: str) -> None:
 def test_failed_write_leaves_no_partial_base() -> None:
     server = SimServer(SimDisk(), rdbcompression="no")
     server("SET", "a", "x" * 2000)
-    server.disk.room_bytes = 1000  # enough for the manifest
+    server.disk.free_bytes = 1000  # enough for the manifest
     rewrite(server)
     assert "Write error writing append only file on disk: No space left on device" in server.log
     assert not any(name.startswith("temp") for name in names(server.disk))
@@ -45,7 +45,7 @@ def test_a_large_base_is_synced_incrementally(
 
 def test_a_full_disk_at_the_first_start_leaves_no_file() -> None:
     disk = SimDisk()
-    disk.room_bytes = 10
+    disk.free_bytes = 10
     with pytest.raises(LoadError, match="No space left on device"):
         SimServer(disk)
     assert disk.files() == {}

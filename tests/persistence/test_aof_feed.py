@@ -225,9 +225,9 @@ def test_slow_writes_are_latency_events(policy: str, has_child: bool, events: se
 
 def test_a_failed_write_is_retried_after_one_second() -> None:
     sim = server()
-    sim.disk.room_bytes = 0
+    sim.disk.free_bytes = 0
     sim("SET", "a", 1)
-    sim.disk.room_bytes = None
+    sim.disk.free_bytes = None
     sim.tick(999)
     assert written(sim) == b""
     sim.tick(1)
@@ -245,7 +245,7 @@ def test_a_lasting_write_error_is_logged_every_30_seconds() -> None:
 
 def test_no_rewrite_starts_while_commands_cannot_be_written() -> None:
     sim = server()
-    sim.disk.room_bytes = 0
+    sim.disk.free_bytes = 0
     sim("SET", "a", 1)
     assert sim("BGREWRITEAOF").startswith(b"ERR Can't execute")
     assert sim.log[-1] == "Fail to write the AOF file: No space left on device"
@@ -253,11 +253,11 @@ def test_no_rewrite_starts_while_commands_cannot_be_written() -> None:
 
 def test_turning_the_aof_off_discards_unwritten_commands_and_their_error() -> None:
     sim = server()
-    sim.disk.room_bytes = 0
+    sim.disk.free_bytes = 0
     sim("INCR", "a")
     sim("CONFIG", "SET", "appendonly", "no")
     assert sim("INCR", "a") == 2
-    sim.disk.room_bytes = None
+    sim.disk.free_bytes = None
     sim("CONFIG", "SET", "appendonly", "yes")
     assert sim("INCR", "a") == 3
     sim.children.finish()
@@ -288,7 +288,7 @@ def test_full_disk_rejects_writes_until_space_is_freed() -> None:
     sim = server()
     sim("SET", "a", 1)
     good = written(sim)
-    sim.disk.room_bytes = 10
+    sim.disk.free_bytes = 10
     assert sim("SET", "b", 2) == b"OK"  # executed before the AOF write failed
     assert written(sim) == good
     assert sim("SET", "c", 3) == ENOSPC_TEXT
@@ -300,7 +300,7 @@ def test_full_disk_rejects_writes_until_space_is_freed() -> None:
     sim.tick(1100)
     assert len(sim.log) == lines  # the error is logged every 30 seconds
     sim.disk.finish_syncs()  # syncs of earlier writes
-    sim.disk.room_bytes = None
+    sim.disk.free_bytes = None
     sim.tick(1100)
     assert written(sim) == good + wire((b"SET", b"b", b"2"))
     assert sim("SET", "c", 3) == b"OK"
@@ -310,11 +310,11 @@ def test_full_disk_rejects_writes_until_space_is_freed() -> None:
 
 def test_short_write_that_cannot_be_truncated_is_continued() -> None:
     sim = server()
-    sim.disk.room_bytes = 10
+    sim.disk.free_bytes = 10
     sim.disk.faults["truncate"] = errno.EIO
     sim("SET", "b", 2)
     assert any("could not be cut off" in line for line in sim.log)
-    sim.disk.room_bytes = None
+    sim.disk.free_bytes = None
     sim.tick(1100)
     assert written(sim) == wire((b"SELECT", b"0"), (b"SET", b"b", b"2"))
 
@@ -410,7 +410,7 @@ def test_pending_aof_is_dropped_together_with_its_error() -> None:
 def test_written_data_are_synced_although_further_writes_fail() -> None:
     sim = server()
     sim("SET", "a", 1)
-    sim.disk.room_bytes = 0
+    sim.disk.free_bytes = 0
     sim("SET", "b", 2)
     sim.tick(1100)
     sim.disk.finish_syncs()
@@ -419,7 +419,7 @@ def test_written_data_are_synced_although_further_writes_fail() -> None:
 
 def test_refused_shutdown_makes_nothing_durable() -> None:
     sim = server()
-    sim.disk.room_bytes = 0
+    sim.disk.free_bytes = 0
     sim("SET", "a", 1)
     assert sim("SHUTDOWN") == b"ERR Errors trying to SHUTDOWN. Check logs."
     assert sim.feed(("WAITAOF", 1, 0, 0)) == []

@@ -324,7 +324,7 @@ def test_the_rewrite_after_a_failed_fsync_backs_off() -> None:
 @pytest.mark.parametrize("command", ["BGREWRITEAOF", "CONFIG RESETSTAT"])
 def test_the_count_of_failures_can_be_reset(command: str) -> None:
     server = SimServer(SimDisk(), appendonly="no")
-    server.disk.room_bytes = 0
+    server.disk.free_bytes = 0
     rewrite(server)
     assert info(server, "aof_rewrites_consecutive_failures") == "1"
     server("BGSAVE")  # so that a rewrite is only scheduled

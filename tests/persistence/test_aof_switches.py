@@ -94,7 +94,7 @@ def test_a_short_write_is_cut_off_at_the_right_place_in_a_later_file(
         server = again(server)
     server("INCR", "n")
     complete = server.disk.files()[last_file(server)]
-    server.disk.room_bytes = 5
+    server.disk.free_bytes = 5
     server("INCR", "n")
     assert server.disk.files()[last_file(server)] == complete
 

@@ -59,7 +59,7 @@ def test_an_fsync_confirms_only_the_writes_from_before_its_start() -> None:
 def test_an_fsync_does_not_confirm_a_write_for_which_the_disk_had_no_room() -> None:
     server = SimServer(SimDisk())
     early = waiting_writer(server, "early")
-    server.disk.room_bytes = 0
+    server.disk.free_bytes = 0
     late = waiting_writer(server, "late")
     start_fsync(server)
     finish_fsync(server)
@@ -142,7 +142,7 @@ def test_debug_loadaof_keeps_a_write_during_an_fsync() -> None:
 
 def test_a_successful_fsync_does_not_end_a_write_error() -> None:
     server = syncing_server()
-    server.disk.room_bytes = 0
+    server.disk.free_bytes = 0
     server("SET", "a", 1)
     finish_fsync(server)
     assert server("SET", "b", 1).startswith(b"MISCONF")

@@ -224,7 +224,7 @@ def test_operations_fail_after_a_power_loss() -> None:
 def test_injected_faults_and_a_full_disk_raise_errors() -> None:
     disk = SimDisk()
     output = disk.create("a")
-    disk.room_bytes = 3
+    disk.free_bytes = 3
     with pytest.raises(OSError, match="No space left"):
         output.write(b"hello")
     assert output.size == 3

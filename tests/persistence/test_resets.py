@@ -229,7 +229,7 @@ def test_a_replay_that_lacks_memory_refuses_the_start(appendonly, is_transaction
         raise Error(SHORTAGE)
 
     def before(client):
-        client.engine.require_room = refuse
+        client.engine.require_memory = refuse
 
     server = start(appendonly=appendonly)
     writes = [("SETRANGE", "big", 2_000_000, "x"), ("SET", "last", 1)]
@@ -314,7 +314,7 @@ def test_it_pauses_if_a_file_is_deleted_or_replaced_and_does_not_save(name, act)
 @pytest.mark.parametrize("value_bytes", [10, 1000])
 def test_on_a_full_disk_it_frees_its_own_space_and_goes_on(value_bytes):
     server = SimServer(FreeingDisk(), **DEFAULTS)
-    server.disk.room_bytes = 8000
+    server.disk.free_bytes = 8000
     count = 40_000 // (value_bytes + 40)
     for _ in range(count):
         server.feed(("SET", "a", "x" * value_bytes), ("INCR", "n"))
@@ -327,7 +327,7 @@ def test_on_a_full_disk_it_frees_its_own_space_and_goes_on(value_bytes):
 def test_on_a_full_disk_it_gives_way_to_no_base_that_would_not_fit():
     server = SimServer(FreeingDisk(), **DEFAULTS, rdbcompression="no")
     server.feed(*[("INCR", "n")] * 100)
-    server.disk.room_bytes = 0
+    server.disk.free_bytes = 0
     server("SET", "large", "x" * 100_000)
     server.tick()
     assert info(server, "journal_status") == "paused"

@@ -637,7 +637,7 @@ def test_the_supervisor_is_told_about_the_final_save(
 ) -> None:
     notices: list[str] = []
     monkeypatch.setattr(server.engine.host, "notify_supervisor", notices.append)
-    server.disk.room_bytes = 0
+    server.disk.free_bytes = 0
     server("SHUTDOWN")
     assert "STATUS=Saving the final RDB snapshot\n" in notices
     assert "STATUS=Error trying to save the DB, can't exit.\n" in notices

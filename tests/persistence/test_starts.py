@@ -163,6 +163,6 @@ def test_on_a_full_disk_the_journal_gives_way_only_to_a_snapshot_that_then_fits(
     settings = {"appendonly": "no", "rdbcompression": "no", **SAVES}
     server = SimServer(FreeingDisk(), **settings)
     server.feed(("SET", "a", "x" * value_bytes), ("SAVE",), *[("INCR", "n")] * 100)
-    server.disk.room_bytes = 100
+    server.disk.free_bytes = 100
     assert (server("SAVE") == b"OK") == fits
     assert again(server, **settings)("GET", "n") == b"100"

@@ -139,7 +139,7 @@ def test_a_journal_that_is_torn_in_its_first_write_is_behind_the_replica() -> No
 def test_a_full_disk_neither_hides_the_loss_nor_prevents_the_copy() -> None:
     group, primary, _ = group_of(1, SAVES)
     primary("SAVE")
-    primary.disk.room_bytes = 0
+    primary.disk.free_bytes = 0
     digest = fill(primary)
     crash(primary)
     recover(group, digest)
@@ -517,7 +517,7 @@ def test_a_replica_that_can_keep_nothing_still_synchronizes(obstacle: str) -> No
     settings = SAVES if obstacle == "full disk" else {}
     group, primary, (replica,) = group_of(1, repl_diskless_load="swapdb", **settings)
     fill(primary)
-    replica.disk.room_bytes = 0
+    replica.disk.free_bytes = 0
     group.refusing.add(primary.name)
     crash(primary, "folder")
     primary("SET", "k", 2)

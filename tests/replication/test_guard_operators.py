@@ -163,7 +163,7 @@ def test_nosave_stands_on_a_full_disk() -> None:
     group, primary, _ = group_of(1, SAVES)
     primary.client.pipeline("SET k saved", "SAVE")
     saved = primary.digest()
-    primary.disk.room_bytes = 0
+    primary.disk.free_bytes = 0
     fill(primary)
     primary.batch(lambda: primary.node.persist_before_exit(nosave=True))
     crash(primary)

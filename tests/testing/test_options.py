@@ -113,7 +113,7 @@ def test_users_can_come_from_a_file(tmp_path: Path) -> None:
 def test_server_that_cannot_save_is_not_restarted() -> None:
     with Server() as server:
         server.client().set("key", 1)
-        server._node.disk.room_bytes = 0
+        server._node.disk.free_bytes = 0
         with pytest.raises(UsageError, match="cannot save its data"):
             server.restart()
 

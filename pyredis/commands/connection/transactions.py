@@ -71,7 +71,7 @@ def exec_(ctx: NodeContext) -> Reply:
     if verdict == "cas":
         return NULL_ARRAY
     if len(queue) >= _BULK_COMMANDS_MIN:
-        _require_room_in_indexes(ctx, queue)
+        _require_memory_for_indexes(ctx, queue)
     reply = Wire([b"*%d\r\n" % len(queue)])
     refusal: Reply = None  # the error of a write that lacked memory
     unit.time_us = 0
@@ -105,10 +105,10 @@ def _is_unallocated_write(entry: Entry, error: Error) -> bool:
     return error.text.startswith(SHORTAGE.encode()) and "readonly" not in entry.spec.flags
 
 
-def _require_room_in_indexes(ctx: NodeContext, queue: list[tuple[Entry, list[bytes]]]) -> None:
+def _require_memory_for_indexes(ctx: NodeContext, queue: list[tuple[Entry, list[bytes]]]) -> None:
     """Refuse a transaction as a whole if its documents would overfill the search indexes."""
     try:
-        ctx.engine.require_index_room(
+        ctx.engine.require_index_memory(
             argv for queued, argv in queue if "denyoom" in queued.spec.flags
         )
     except Error as error:

@@ -423,7 +423,7 @@ def bitop(ctx: Context, operation: bytes, destination: bytes, *keys: bytes) -> R
         if len(keys) > 16:  # looking for repeats does not pay with fewer
             values[1:] = _with_few_repeats(keys[1:], values[1:])
         result = _combine(name, values, size)
-    ctx.require_room_for(destination, result)
+    ctx.require_memory_for(destination, result)
     db.replace(destination, result)
     db.changed(destination, "set")
     return size

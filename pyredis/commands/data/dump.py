@@ -120,7 +120,7 @@ def _restore(
     if expiry_ms < 0:
         raise Error("ERR Invalid TTL value, must be >= 0")
     value = _decode(ctx, payload)
-    ctx.require_room_for(key, value)  # A payload may be compressed.
+    ctx.require_memory_for(key, value)  # A payload may be compressed.
     if expiry_ms and not options.absolute:
         expiry_ms += ctx.now_ms
         if expiry_ms > INT64_MAX:

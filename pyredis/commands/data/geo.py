@@ -402,7 +402,7 @@ def _store(ctx: Context, key: bytes, found: list[Found], query: _Query) -> int:
             for distance_m, score, member, _ in found
         }
         zset = zset_of(ctx, pairs)
-        ctx.require_room_for(key, zset)
+        ctx.require_memory_for(key, zset)
         db.replace(key, zset)
         db.changed(key, "geosearchstore" if query.center_from else "georadiusstore", len(found))
     elif db.remove(key) is not None:  # even if expired: the event is "del"

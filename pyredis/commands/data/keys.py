@@ -285,7 +285,7 @@ def copy(ctx: Context, source: bytes, destination: bytes, *options: bytes) -> Re
     old = target.write(destination)
     if old is not None and not replace:
         return 0
-    ctx.require_room_for(destination, value, target)
+    ctx.require_memory_for(destination, value, target)
     clone = type_of(value).copy(value)  # first, because memory may be lacking
     if old is not None:
         _remove_overwritten(ctx, target, destination)

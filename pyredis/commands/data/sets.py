@@ -348,7 +348,7 @@ def _store(ctx: Context, key: bytes, result: Set, event: str) -> int:
     """Replace the key with ``result``, or delete the key if that is empty. Return the size."""
     db = ctx.db
     if result.members:
-        ctx.require_room_for(key, result)
+        ctx.require_memory_for(key, result)
         db.replace(key, result)
         db.track_field_expiry(key, result)
         db.changed(key, event)

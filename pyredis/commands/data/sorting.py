@@ -95,7 +95,7 @@ def sort(ctx: DataContext, key: bytes, *args: bytes) -> Reply:
     if found:
         values = [b"" if value is None else value for value in found]
         result = List.of(values, ctx.config.list_max_listpack_size)
-        ctx.require_room_for(options.store, result)
+        ctx.require_memory_for(options.store, result)
         db.replace(options.store, result)
         db.changed(options.store, "sortstore", len(values))
     elif db.remove(options.store) is not None:  # even if expired: the event is "del"

@@ -53,7 +53,7 @@ def store(
     db = ctx.db
     zset = zset_of(ctx, pairs)
     if zset.scores:
-        ctx.require_room_for(key, zset)
+        ctx.require_memory_for(key, zset)
         db.replace(key, zset)
         db.changed(key, event)
     elif db.remove(key) is not None:  # even if expired: the event is "del"

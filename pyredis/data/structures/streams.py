@@ -527,21 +527,21 @@ class Stream:
         nodes = self.nodes
         low = max(0, bisect_right(nodes, start, key=_first_id) - 1) if start else 0
         high = bisect_right(nodes, end, key=_first_id) if end < ID_MAX else len(nodes)
-        room = count or self.length
+        remaining = count or self.length
         for at in range(high - 1, low - 1, -1) if reverse else range(low, high):
             node = nodes[at]
             ids = node.ids
             left = bisect_left(ids, start) if start > node.first_id else 0
             right = bisect_right(ids, end) if end < node.last_id else len(ids)
-            if right - left > room:
+            if right - left > remaining:
                 if reverse:
-                    left = right - room
+                    left = right - remaining
                 else:
-                    right = left + room
+                    right = left + remaining
             pairs = zip(ids[left:right], node.entries[left:right])  # noqa: B905 - a slow keyword
             found += reversed(list(pairs)) if reverse else pairs
-            room -= right - left
-            if not room:
+            remaining -= right - left
+            if not remaining:
                 break
         return found
 

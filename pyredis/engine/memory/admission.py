@@ -9,7 +9,7 @@ A command that can use more memory (the flag denyoom) is refused in these cases:
 * The system would not grant the process its reserve (``reserve.py``).
 * Its size is known, and it could not fit even if all eligible keys were evicted. Redis evicts them
   first, and then the write's own key. The size is that of a large request, of the client's own
-  queued commands, or of what a single command is about to add (``Engine.require_room``).
+  queued commands, or of what a single command is about to add (``Engine.require_memory``).
 """
 
 from typing import TYPE_CHECKING, Final
@@ -43,7 +43,7 @@ class Admission:
         evictor.on_checked = self._after_check
         engine.on_input = self._reserve.count
         engine.on_large_request = self._expect_request
-        engine.require_room = self._require_room
+        engine.require_memory = self._require_memory
         engine.cron_jobs.append(self.cron)
 
     def why_refused(self, session: Session) -> str | None:
@@ -125,7 +125,7 @@ class Admission:
         self._refused_requests[session] = refusal
         self._set_gate(wanted=True)
 
-    def _require_room(self, size_bytes: int) -> None:
+    def _require_memory(self, size_bytes: int) -> None:
         """Raise Error if a command outside a transaction or script cannot add ``size_bytes``.
 
         The command may overshoot the limit, like any command that was admitted.

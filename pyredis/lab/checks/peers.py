@@ -84,7 +84,7 @@ def _describe_fault(model: FailoverModel, peer: DataCopy, since_us: int) -> str:
         return f"{node.name} was paused at {seconds(node.paused_us)}"
     if not peer.is_ready or (node.incarnation > 1 and since_us == peer.ready_us):
         return f"{node.name} was restarted at {seconds(node.booted_us)}"
-    if _has_new_address(model.run, peer) or node.disk.room_bytes == 0 or node.sync_us > SLOW_US:
+    if _has_new_address(model.run, peer) or node.disk.free_bytes == 0 or node.sync_us > SLOW_US:
         return f"{node.name} had a new address, or a full or slow disk"
 
     faults = model.faults

@@ -66,7 +66,7 @@ class ReplicaLagCheck:
             and primary.node.fault_free_us < since_us
             and not model.may_be_stalled(primary.node, linked_us)
             and not model.may_be_stalled(replica.node, linked_us)
-            and replica.node.disk.room_bytes != 0
+            and replica.node.disk.free_bytes != 0
             and not replica.node.engine.pause.reasons  # CLIENT PAUSE also holds up the stream.
         )
 

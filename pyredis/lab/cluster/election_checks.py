@@ -72,7 +72,7 @@ class ElectionChecks:
         announced = self._announced.get(myself.id, 0)
         if epoch < announced:
             self._fail("epoch", f"{node.name} is in epoch {epoch}, but announced {announced}")
-        if node.files.disk.room_bytes is None:  # A limited disk may fill up and miss an epoch.
+        if node.files.disk.free_bytes is None:  # A limited disk may fill up and miss an epoch.
             own = 0 if myself.is_replica else myself.config_epoch
             vote_epoch, _ = node.vote
             self._announced[myself.id] = max(announced, own, vote_epoch)

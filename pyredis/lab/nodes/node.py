@@ -281,7 +281,7 @@ class SimNode:
 
     def fill_disk(self, *, is_full: bool) -> None:
         """Make writes fail with ENOSPC or, if ``is_full`` is false, succeed again."""
-        self.disk.room_bytes = self.files.disk.room_bytes = 0 if is_full else None
+        self.disk.free_bytes = self.files.disk.free_bytes = 0 if is_full else None
 
     def _stop(self, how: str, *, on_purpose: bool) -> None:
         self.end = how

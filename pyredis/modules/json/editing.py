@@ -63,7 +63,7 @@ class Edit:
             chosen = {node.identity for node in self.targets}
             self.targets = [node for node in self.targets if not _is_inside(node, chosen)]
 
-    def check_room(self, added: Parsed, *, replaces: bool = False) -> None:
+    def check_growth(self, added: Parsed, *, replaces: bool = False) -> None:
         """Raise Error if a value is too deep for a target, or too large to copy to all of them."""
         if self.targets:
             size_of(added.value, DEPTH_MAX - max(node.depth for node in self.targets))
@@ -79,7 +79,7 @@ class Edit:
         if self._ctx.config.maxmemory:
             freed = sum(size_of(node.value) for node in self.targets) if replaces else 0
             budget.growth_bytes += size * len(self.targets) - freed
-            self._ctx.engine.require_room(budget.growth_bytes)
+            self._ctx.engine.require_memory(budget.growth_bytes)
 
     def apply(
         self, name: bytes, arguments: Sequence[bytes], change: Callable[[Location], Any]

@@ -49,7 +49,7 @@ _EMPTY: Final[dict[type, Callable[[], Json]]] = {list: list, dict: dict, int: in
 
 
 def _store(ctx: Context, key: bytes, document: Document, event: str) -> None:
-    ctx.require_room_for(key, document)
+    ctx.require_memory_for(key, document)
     ctx.db.put(key, document)
     ctx.db.changed(key, event)
 
@@ -107,7 +107,7 @@ def json_set(ctx: Context, key: bytes, where: bytes, text: bytes, *options: byte
     if condition != b"XX":
         edit.allow_new_member()
     edit.drop_nested()
-    edit.check_room(parsed, replaces=True)
+    edit.check_growth(parsed, replaces=True)
     edit.apply(b"JSON.SET", [text], lambda node: document.put(node, clone(parsed.value)))
     return OK if edit.targets else None
 
@@ -142,7 +142,7 @@ def json_mset(ctx: Context, *words: bytes) -> Reply:
             if not edit.targets:
                 raise path.missing()
             edit.drop_nested()
-            edit.check_room(parsed, replaces=True)
+            edit.check_growth(parsed, replaces=True)
             for node in edit.ordered_targets([text]):
                 is_new = not edit.matches
                 put_back = partial(document.put, node, node.value)
@@ -175,7 +175,7 @@ def json_merge(ctx: Context, key: bytes, where: bytes, text: bytes) -> Reply:
     edit = Edit(ctx, key, document, path, Budget())
     if parsed.value is not None:
         edit.allow_new_member()
-    edit.check_room(parsed)
+    edit.check_growth(parsed)
 
     def merge(node: Location) -> None:
         if parsed.value is None and isinstance(node.key, str):
@@ -342,7 +342,7 @@ def json_arrappend(ctx: Context, key: bytes, where: bytes, *texts: bytes) -> Rep
     """Appends values to the arrays at a path, and returns their new lengths."""
     added = _elements(texts)
     edit = _arrays(ctx, key, parse_path(where))
-    edit.check_room(added)
+    edit.check_growth(added)
 
     def append(node: Location) -> int:
         edit.document.splice(node.value, len(node.value), len(node.value), clone(added.value))
@@ -359,7 +359,7 @@ def json_arrinsert(ctx: Context, key: bytes, where: bytes, position: bytes, *tex
     edit = _arrays(ctx, key, parse_path(where))
     if any(abs(index) > len(node.value) for node in edit.targets):
         raise Error("ERR index out of bounds")
-    edit.check_room(added)
+    edit.check_growth(added)
 
     def insert(node: Location) -> int:
         edit.document.splice(node.value, index, index, clone(added.value))

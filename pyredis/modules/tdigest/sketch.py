@@ -73,12 +73,12 @@ class TDigest:
         self.high = max(self.high, max(values))
         at = 0
         while at < len(values):
-            room = max(1, self.capacity - 1 - len(self.means) - len(self.buffer))
-            part = values[at : at + room]
+            remaining = max(1, self.capacity - 1 - len(self.means) - len(self.buffer))
+            part = values[at : at + remaining]
             self.buffer.extend(part)
             self.count += len(part)
-            at += room
-            if len(part) == room:
+            at += remaining
+            if len(part) == remaining:
                 self._merge(self.centroids())
 
     @classmethod

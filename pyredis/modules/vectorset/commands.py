@@ -139,7 +139,7 @@ def vadd(ctx: Context, key: bytes, *words: bytes) -> Reply:
         addition.check(existing)
     vectors = existing or addition.new_set()
     if existing is None:
-        ctx.require_room_for(key, vectors)  # The matrix of REDUCE is far larger than the vector.
+        ctx.require_memory_for(key, vectors)  # The matrix of REDUCE is far larger than the vector.
     values = vectors.projection.apply(addition.values) if vectors.projection else addition.values
     vector = addition.quantization.encode(values)
     old = vectors.find(addition.name)

@@ -14,7 +14,7 @@ The guarantees to a program:
 ``power_cut`` makes these choices with the given random generator, so the seed determines them. To
 cut the power in the middle of an operation, set ``cut_in``: after that many further changes, the
 next one raises ``PowerCut``, and so does every call until ``power_cut``. ``faults`` maps actions to
-the errno with which they fail. ``room_bytes`` is the free space: a longer write is partial, as on a
+the errno with which they fail. ``free_bytes`` is the free space: a longer write is partial, as on a
 full disk.
 
 A sync started by ``sync_in_background`` completes when the simulation calls ``finish_syncs``.
@@ -127,14 +127,14 @@ class SimOutput:
         """
         self._act("write")
         self._disk.note_modified(self._file)
-        room = self._disk.room_bytes
-        if room is None or room >= len(data):
+        free_bytes = self._disk.free_bytes
+        if free_bytes is None or free_bytes >= len(data):
             self._file.data += data
-            if room is not None:
-                self._disk.room_bytes = room - len(data)
+            if free_bytes is not None:
+                self._disk.free_bytes = free_bytes - len(data)
             return
-        self._file.data += data[:room]
-        self._disk.room_bytes = 0
+        self._file.data += data[:free_bytes]
+        self._disk.free_bytes = 0
         raise _failure(errno.ENOSPC)
 
     def sync(self) -> None:
@@ -164,8 +164,8 @@ class SimOutput:
         """Truncate the file to ``size`` bytes. Raises OSError or PowerCut."""
         self._act("truncate")
         file = self._file
-        if self._disk.room_bytes is not None:
-            self._disk.room_bytes += len(file.data) - size
+        if self._disk.free_bytes is not None:
+            self._disk.free_bytes += len(file.data) - size
         file.truncate(size)
         self._disk.note_modified(file)
 
@@ -199,7 +199,7 @@ class SimDisk:
         self.folder = folder
         self.lives = 0  # power cuts and kills so far; each invalidates the open files
         self.faults: dict[str, int] = {}
-        self.room_bytes: int | None = None
+        self.free_bytes: int | None = None
         self.cut_in: int | None = None
         self.actions = 0  # the number of modifying operations so far
         self.pending: list[Callable[[], None]] = []

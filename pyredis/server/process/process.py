@@ -68,24 +68,24 @@ def max_clients_allowed(wanted: int) -> int:
 def raise_open_files_limit(config: Config, log: Log) -> None:
     """Raise the open files limit for ``maxclients``, or else lower ``maxclients`` to fit it."""
     wanted = config.maxclients
-    room = max_clients_allowed(wanted)
-    if room < wanted:
+    allowed = max_clients_allowed(wanted)
+    if allowed < wanted:
         log(
             "warning",
-            f"maxclients has been reduced to {room}: {wanted} clients need "
+            f"maxclients has been reduced to {allowed}: {wanted} clients need "
             f"{wanted + _RESERVED_FDS} file descriptors, but this process may open only "
-            f"{room + _RESERVED_FDS}. Raise the limit with 'ulimit -n'.",
+            f"{allowed + _RESERVED_FDS}. Raise the limit with 'ulimit -n'.",
         )
-        config.maxclients = room
+        config.maxclients = allowed
 
 
 def check_maxclients(config: Config) -> None:
     """Raise the open files limit for CONFIG SET maxclients. Raises ConfigError if it cannot."""
-    room = max_clients_allowed(config.maxclients)
-    if room < config.maxclients:
+    allowed = max_clients_allowed(config.maxclients)
+    if allowed < config.maxclients:
         raise ConfigError(
             "The operating system is not able to handle the specified number of clients, "
-            f"try with {room}"
+            f"try with {allowed}"
         )
 
 

@@ -113,10 +113,10 @@ class ThreadedChildren:
             data = bytearray()
             while self._stream and len(data) < size:
                 piece = self._stream.popleft()
-                room = size - len(data)
-                data += piece[:room]
-                if len(piece) > room:
-                    self._stream.appendleft(piece[room:])
+                remaining = size - len(data)
+                data += piece[:remaining]
+                if len(piece) > remaining:
+                    self._stream.appendleft(piece[remaining:])
             self._unread_bytes -= len(data)
             self._changed.notify()
         return bytes(data)

@@ -88,10 +88,10 @@ def test_save_point_is_reached_on_time(jump_ms: int) -> None:
 @jumps
 def test_writes_are_accepted_as_soon_as_the_aof_is_writable(jump_ms: int) -> None:
     server = SimServer(SimDisk())
-    server.disk.room_bytes = 0
+    server.disk.free_bytes = 0
     server("SET", "a", "1")
     assert server("SET", "b", "1").startswith(b"MISCONF")
-    server.disk.room_bytes = None
+    server.disk.free_bytes = None
     server.clock.time_ms += jump_ms
     server.tick(1000)
     assert server("SET", "b", "1") == b"OK"

@@ -153,7 +153,7 @@ class TestEpochsNeverDecrease:
         assert run.result("epoch") == "checks made: 2"
 
     def test_a_full_disk_may_lose_a_claim(self, run: ClusterRun) -> None:
-        run.b.disk.room_bytes = 0
+        run.b.disk.free_bytes = 0
         report_epoch_7(run.b, claim=7)
         run.b.incarnation = 2
         run.b.cluster.current_epoch = 6

@@ -91,7 +91,7 @@ class TestLagOfAReplica:
         assert run.violations == []
 
     def test_its_disk_is_full(self, run: CheckedGroup) -> None:
-        run.b.disk.room_bytes = 0
+        run.b.disk.free_bytes = 0
         write_again(run)
         assert run.violations == []
 

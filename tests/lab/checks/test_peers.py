@@ -88,11 +88,11 @@ class TestFaultOfTheReplacedPrimary:
         assert fault_of_a(run) == ""
 
     def test_a_full_disk(self, run: TrackedGroup) -> None:
-        run.a.disk.room_bytes = 0
+        run.a.disk.free_bytes = 0
         assert fault_of_a(run) == HOST_FAULT
 
     def test_a_disk_that_is_nearly_full_and_nearly_slow(self, run: TrackedGroup) -> None:
-        run.a.disk.room_bytes = 1
+        run.a.disk.free_bytes = 1
         run.a.sync_us = 50_000
         assert fault_of_a(run) == ""
 

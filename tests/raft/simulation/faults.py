@@ -169,9 +169,9 @@ class Faults:
         node.boot()
 
     def fault_full_disk(self, node: SimRaftNode) -> Iterator[None]:
-        node.disk.room_bytes = self._rng.choice([0, 30, 3000])
+        node.disk.free_bytes = self._rng.choice([0, 30, 3000])
         yield
-        node.disk.room_bytes = None
+        node.disk.free_bytes = None
 
     def fault_failing_sync(self, node: SimRaftNode) -> Iterator[None]:
         node.disk.faults[self._rng.choice(["sync", "sync_directory", "rename"])] = 5

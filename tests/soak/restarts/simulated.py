@@ -125,7 +125,7 @@ class Simulated:
         (node.pause if is_suspended else node.resume)()
 
     def fill(self, name: str, *, is_full: bool) -> None:
-        self._nodes[name].disk.room_bytes = 0 if is_full else None
+        self._nodes[name].disk.free_bytes = 0 if is_full else None
 
     def files(self, name: str) -> Files:
         return self._nodes[name].disk.files()

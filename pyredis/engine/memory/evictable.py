@@ -13,7 +13,7 @@ _VALID_MS: Final = 100  # A cached sum of the evictable bytes is valid for at le
 _KEYS_PER_VALID_MS: Final = 100
 
 
-class Room:
+class EvictableMemory:
     """Compares a number of bytes with the size of the keys that the policy may evict."""
 
     __slots__ = ("_engine", "_evictable_bytes", "_memory", "_valid_until_ms")

@@ -150,7 +150,7 @@ def test_a_filter_does_not_grow_without_room(reserve: str, insert: str) -> None:
 
 
 @pytest.mark.parametrize("family", ["BF", "CF"])
-def test_the_header_of_a_filter_needs_room_for_its_tables(family: str) -> None:
+def test_the_header_of_a_filter_needs_memory_for_its_tables(family: str) -> None:
     source = new_client()
     source(f"{family}.INSERT", "k", "CAPACITY", 2_000_000, "ITEMS", "a")
     header = source(f"{family}.SCANDUMP", "k", 0)
@@ -169,7 +169,7 @@ COPYING = {
 
 
 @pytest.mark.parametrize("name", COPYING)
-def test_a_json_write_needs_room_for_all_its_targets(name: str) -> None:
+def test_a_json_write_needs_memory_for_all_its_targets(name: str) -> None:
     client = cache("noeviction")
     client("JSON.SET", "k", "$", json.dumps([{"text": "", "list": []}] * 100))
     before = client("JSON.GET", "k")
