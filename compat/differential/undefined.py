@@ -112,9 +112,9 @@ def _has_open_encoding(sources: list[object], config: Config) -> bool:
     sets = [each for each in sources if isinstance(each, Set)]
     integers = {member for each in sets for member in each.members if is_integer(member)}
     return len(integers) > config.set_max_intset_entries and any(
-        each.form == HASHTABLE
+        each.encoding_id == HASHTABLE
         and {is_integer(member) for member in each.members} == {True, False}
-        and Set.of(each.members, config).form == LISTPACK
+        and Set.of(each.members, config).encoding_id == LISTPACK
         for each in sets
     )
 

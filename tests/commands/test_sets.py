@@ -47,7 +47,7 @@ class SetModel(RuleBasedStateMachine):
         super().__init__()
         self.set = Set()
         self.model: set[bytes] = set()
-        self.form = INTSET
+        self.encoding_id = INTSET
         self.cursor = 0
         self.unscanned: set[bytes] = set()
 
@@ -107,12 +107,12 @@ class SetModel(RuleBasedStateMachine):
         self.set._check()
         assert sorted(self.set.listing()) == sorted(self.model)
         assert len(self.set) == len(self.model)
-        assert self.set.form >= self.form, "the encoding only grows"
-        self.form = self.set.form
-        if self.form == INTSET:
+        assert self.set.encoding_id >= self.encoding_id, "the encoding only grows"
+        self.encoding_id = self.set.encoding_id
+        if self.encoding_id == INTSET:
             assert self.set.listing() == sorted(self.model, key=int)
             assert len(self.model) <= 8
-        elif self.form == LISTPACK:
+        elif self.encoding_id == LISTPACK:
             assert len(self.model) <= 5
             assert max(map(len, self.model), default=0) <= 4
 
@@ -137,7 +137,7 @@ def test_integers_of_an_intset_are_in_shortest_form_and_fit_64_bits() -> None:
 
 
 @pytest.mark.parametrize(
-    ("added", "form"),
+    ("added", "encoding_id"),
     [
         (range(8), INTSET),
         (range(9), HASHTABLE),
@@ -148,35 +148,35 @@ def test_integers_of_an_intset_are_in_shortest_form_and_fit_64_bits() -> None:
         (["longer"], HASHTABLE),
     ],
 )
-def test_encoding_depends_on_the_content(added: Any, form: int) -> None:
-    assert made(*added).form == form
+def test_encoding_depends_on_the_content(added: Any, encoding_id: int) -> None:
+    assert made(*added).encoding_id == encoding_id
     one_by_one = Set()
     for member in added:
         one_by_one.add([str(member).encode()], LIMITS)
-    assert one_by_one.form == form
-    if form < HASHTABLE:
+    assert one_by_one.encoding_id == encoding_id
+    if encoding_id < HASHTABLE:
         assert one_by_one.listing() == made(*added).listing()
 
 
 def test_argument_count_selects_the_encoding_even_with_duplicates() -> None:
     repeats = Set()
     repeats.add([b"1"] * 9, LIMITS)
-    assert repeats.form == HASHTABLE
+    assert repeats.encoding_id == HASHTABLE
     held = made(1, 2)
     held.add([b"1"] * 9, LIMITS)
-    assert held.form == HASHTABLE
+    assert held.encoding_id == HASHTABLE
     no_intsets = Set()
     no_intsets.add([b"1"], Limits(set_max_intset_entries=0))
-    assert no_intsets.form == LISTPACK
+    assert no_intsets.encoding_id == LISTPACK
 
 
 def test_an_intset_that_becomes_a_listpack_keeps_numeric_order_in_front() -> None:
     mixed = made(30, 4, 100)
     mixed.add([b"x", b"-5"], LIMITS)
-    assert (mixed.form, mixed.listing()) == (LISTPACK, [b"4", b"30", b"100", b"x", b"-5"])
+    assert (mixed.encoding_id, mixed.listing()) == (LISTPACK, [b"4", b"30", b"100", b"x", b"-5"])
     long_number = made(12345)
     long_number.add([b"x"], LIMITS)
-    assert long_number.form == HASHTABLE
+    assert long_number.encoding_id == HASHTABLE
 
 
 @pytest.mark.parametrize("size", [3, 40])

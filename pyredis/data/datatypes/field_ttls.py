@@ -100,7 +100,7 @@ def decode_large(source: Source, limits: Limits) -> Hash | None:
 
 
 def decode_large_early(source: Source, limits: Limits) -> Hash | None:
-    """Read the hashtable form of the Redis 7.4 release candidates, which has absolute times.
+    """Read the hashtable encoding of the Redis 7.4 release candidates, which has absolute times.
 
     Raises Truncated if the data ends too soon, and ValueError if it is invalid.
     """
@@ -165,7 +165,7 @@ def decode_small(source: Source, limits: Limits) -> Hash | None:
 
 
 def decode_small_early(source: Source, limits: Limits) -> Hash | None:
-    """Read the listpack form of the Redis 7.4 release candidates, without the leading deadline.
+    """Read the listpack encoding of the Redis 7.4 release candidates, without the leading deadline.
 
     Raises Truncated if the data ends too soon, and ValueError if it is invalid.
     """
@@ -191,8 +191,8 @@ def decode_small_set(source: Source, limits: Limits) -> Set | None:
     found = blocks.texts(source, 2)
     if len(found) % 2:
         raise ValueError("set member without an expiration time")
-    form = LISTPACK if len(found) <= 2 * limits.set_max_listpack_entries else HASHTABLE
-    return _set_of(found[0::2], _small_times(found[1::2], source), form)
+    encoding_id = LISTPACK if len(found) <= 2 * limits.set_max_listpack_entries else HASHTABLE
+    return _set_of(found[0::2], _small_times(found[1::2], source), encoding_id)
 
 
 def _small_times(texts: Sequence[bytes], source: Source) -> list[int]:
@@ -203,10 +203,10 @@ def _small_times(texts: Sequence[bytes], source: Source) -> list[int]:
     return times
 
 
-def _set_of(members: Sequence[bytes], times: list[int], form: int) -> Set | None:
+def _set_of(members: Sequence[bytes], times: list[int], encoding_id: int) -> Set | None:
     made = Set()
     made.members = dict.fromkeys(members)
-    made.form = form
+    made.encoding_id = encoding_id
     if len(made.members) != len(members):
         raise ValueError("set with a duplicate member")
     made.expect_deadlines()

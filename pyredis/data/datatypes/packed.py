@@ -199,11 +199,11 @@ class PackedSet(Packed):
     def of(value: Set, stamp: bytes) -> Packed | None:
         """Pack a set with any encoding, if possible."""
         members = value.members
-        if value.form == HASHTABLE or value.index is not None or not members:
+        if value.encoding_id == HASHTABLE or value.index is not None or not members:
             return None
         if value.deadlines is not None:
             return None
-        if value.form == INTSET:
+        if value.encoding_id == INTSET:
             return PackedIntegers.of(value, stamp)
         if len(members) > ELEMENTS_MAX or is_integer(next(iter(members))):
             return None
@@ -239,7 +239,7 @@ class PackedSet(Packed):
     def unpack(self) -> Set:
         value = Set()
         value.members = dict.fromkeys(_strings(self))
-        value.form = LISTPACK
+        value.encoding_id = LISTPACK
         return value
 
 

@@ -53,10 +53,10 @@ def _decode_set_listpack(source: Source, limits: Limits) -> Set | None:
     return _set_of(members, LISTPACK if fits else HASHTABLE)
 
 
-def _set_of(members: dict[bytes, None], form: int) -> Set | None:
+def _set_of(members: dict[bytes, None], encoding_id: int) -> Set | None:
     made = Set()
     made.members = members
-    made.form = form
+    made.encoding_id = encoding_id
     return made if members else None
 
 
@@ -96,10 +96,10 @@ class SetType(CollectionType[Set]):
     def rdb_type(self, value: Set, version: int) -> int:
         if value.deadlines:
             # In any version, or the TTLs would be lost. Older servers refuse these types.
-            return codes.SET_TTLS if value.form == HASHTABLE else codes.SET_TTLS_LISTPACK
-        if value.form == INTSET:
+            return codes.SET_TTLS if value.encoding_id == HASHTABLE else codes.SET_TTLS_LISTPACK
+        if value.encoding_id == INTSET:
             return codes.SET_INTSET
-        is_listpack = value.form == LISTPACK and version >= codes.VERSION_SET_LISTPACK
+        is_listpack = value.encoding_id == LISTPACK and version >= codes.VERSION_SET_LISTPACK
         return codes.SET_LISTPACK if is_listpack else codes.SET
 
     def encode(self, value: Set, kind: int, encoder: Encoder) -> Iterator[bytes]:
@@ -123,7 +123,7 @@ class SetType(CollectionType[Set]):
         return list(map(text, value.members))
 
     def listpack_entries(self, value: Set, limits: Limits) -> list[bytes] | None:
-        return value.listing() if value.form == LISTPACK else None
+        return value.listing() if value.encoding_id == LISTPACK else None
 
     def hash_table(self, value: Set) -> dict[bytes, Any] | None:
-        return value.members if value.form == HASHTABLE else None
+        return value.members if value.encoding_id == HASHTABLE else None

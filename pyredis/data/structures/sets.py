@@ -6,7 +6,7 @@ here. It preserves insertion order, as a small Redis set does, which also makes 
 thousand members, and listing it is three times as fast. Intersections and differences use `filter`,
 whose loop also runs in C.
 
-`form` is the encoding that OBJECT ENCODING reports. It only ever moves down this table:
+`encoding_id` is the encoding that OBJECT ENCODING reports. It only ever moves down this table:
 
     INTSET      every member is a 64-bit integer in canonical form; listed in numeric order
     LISTPACK    few and short members; listed in insertion order
@@ -49,13 +49,13 @@ def is_integer(member: bytes) -> bool:
 class Set(Keyed):
     """A set. Read `members` directly, but modify it only through the methods."""
 
-    __slots__ = ("form", "members")
+    __slots__ = ("encoding_id", "members")
 
     def __init__(self) -> None:
         """Create an empty set. The first `add` determines its encoding."""
         self.index = self.payload = self.deadlines = None
         self.members: dict[bytes, None] = {}
-        self.form = INTSET
+        self.encoding_id = INTSET
 
     @classmethod
     def of(cls, members: Iterable[bytes], limits: Limits) -> Set:
@@ -67,7 +67,7 @@ class Set(Keyed):
             return made
         longest = max(map(len, held), default=0)
         fits = size <= limits.set_max_listpack_entries and longest <= limits.set_max_listpack_value
-        made.form = LISTPACK if fits else HASHTABLE
+        made.encoding_id = LISTPACK if fits else HASHTABLE
         return made
 
     @classmethod
@@ -78,25 +78,25 @@ class Set(Keyed):
         """
         made = cls.of(members, limits)
         count = limits.set_max_intset_entries + 1
-        is_beyond = made.form == LISTPACK and len(made.members) >= count
+        is_beyond = made.encoding_id == LISTPACK and len(made.members) >= count
         if is_beyond and all(map(is_integer, islice(made.members, count))):
-            made.form = HASHTABLE
+            made.encoding_id = HASHTABLE
         return made
 
     def copy(self) -> Set:
         """Return an independent set with the same members, deadlines and encoding. O(n)."""
         clone = Set()
         clone.members = self.members.copy()
-        clone.form = self.form
+        clone.encoding_id = self.encoding_id
         if self.deadlines is not None:
             clone.deadlines = self.deadlines.copy()
         return clone
 
     def encoding(self, limits: Limits) -> bytes:
         """Return the encoding name reported by OBJECT ENCODING."""
-        if self.form == LISTPACK and self.deadlines is not None:
+        if self.encoding_id == LISTPACK and self.deadlines is not None:
             return b"listpackex"
-        return _NAMES[self.form]
+        return _NAMES[self.encoding_id]
 
     def __len__(self) -> int:
         """Return the number of members."""
@@ -106,14 +106,14 @@ class Set(Keyed):
 
     def add(self, members: Sequence[bytes], limits: Limits) -> int:
         """Add members; return how many are new. O(k)."""
-        if self.form < HASHTABLE and len(members) > 1:
+        if self.encoding_id < HASHTABLE and len(members) > 1:
             self.expect(members, limits)
         held = self.members
         before = len(held)
         index = self.index
         for member in members:
             if member not in held:
-                if self.form < HASHTABLE:
+                if self.encoding_id < HASHTABLE:
                     self._convert_for(member, limits)
                     held = self.members
                 held[member] = None
@@ -126,14 +126,14 @@ class Set(Keyed):
     def expect(self, members: Sequence[bytes], limits: Limits) -> None:
         """Choose the encoding ahead of a bulk insert, assuming that all members are new."""
         count = len(members)
-        if self.form == INTSET:
+        if self.encoding_id == INTSET:
             if self.members:
                 if count > limits.set_max_intset_entries:
-                    self.form = HASHTABLE
+                    self.encoding_id = HASHTABLE
             elif count > limits.set_max_intset_entries or not is_integer(members[0]):
-                self.form = LISTPACK
-        if self.form == LISTPACK and count > limits.set_max_listpack_entries:
-            self.form = HASHTABLE
+                self.encoding_id = LISTPACK
+        if self.encoding_id == LISTPACK and count > limits.set_max_listpack_entries:
+            self.encoding_id = HASHTABLE
 
     def _convert_for(self, member: bytes, limits: Limits) -> None:
         """Convert to a larger encoding if the current one cannot hold this new member.
@@ -142,27 +142,27 @@ class Set(Keyed):
         """
         size = len(self.members)
         longest = len(member)
-        if self.form == INTSET:
+        if self.encoding_id == INTSET:
             if is_integer(member):
                 if size < min(limits.set_max_intset_entries, _INTSET_MAX):
                     return
                 if size:
-                    self.form = HASHTABLE
+                    self.encoding_id = HASHTABLE
                     return
-            self.form = LISTPACK
+            self.encoding_id = LISTPACK
             if size:
                 self.members = dict.fromkeys(sorted(self.members, key=int))
                 longest = max(longest, max(map(len, self.members)))
         if size >= limits.set_max_listpack_entries or longest > limits.set_max_listpack_value:
-            self.form = HASHTABLE
+            self.encoding_id = HASHTABLE
 
     def leave_intset(self, limits: Limits) -> None:
         """Convert an intset to an encoding that can hold deadlines. O(n log n), once per set."""
-        if self.form == INTSET:
+        if self.encoding_id == INTSET:
             self.members = dict.fromkeys(self.listing())
             fits = limits.set_max_listpack_value >= _INTEGER_BYTES_MAX
             fits = fits and len(self.members) <= limits.set_max_listpack_entries
-            self.form = LISTPACK if fits else HASHTABLE
+            self.encoding_id = LISTPACK if fits else HASHTABLE
 
     def remove(self, member: bytes) -> bool:
         """Remove a member; return whether it was there."""
@@ -206,7 +206,7 @@ class Set(Keyed):
 
     def listing(self) -> list[bytes]:
         """Return the members as Redis lists them: an intset in numeric order. O(n log n)."""
-        if self.form == INTSET:
+        if self.encoding_id == INTSET:
             return sorted(self.members, key=int)
         return list(self.members)
 
@@ -214,19 +214,19 @@ class Set(Keyed):
         return self.members
 
     def _small(self) -> bool:
-        return self.form < HASHTABLE
+        return self.encoding_id < HASHTABLE
 
     def _check(self) -> None:
         """Assert that the set's internal data structures are consistent."""
         assert set(self.members.values()) <= {None}
         assert all(type(member) is bytes for member in self.members)
         assert self.payload is None or self.payload == self.elements_bytes()
-        if self.form == INTSET:
+        if self.encoding_id == INTSET:
             assert all(map(is_integer, self.members)), "an intset holds a string"
         if self.index is not None:
             self.index._check(self.members.keys())
         if self.deadlines is not None:
-            assert self.form != INTSET
+            assert self.encoding_id != INTSET
             self.deadlines._check()
             assert self.deadlines.when.keys() <= self.members.keys()
 
@@ -242,7 +242,7 @@ def intersection(sets: Sequence[Set]) -> Iterable[bytes]:
     """
     smallest, *others = sorted(dict.fromkeys(sets), key=len)
     common: Iterable[bytes] = smallest.members  # not copied: the caller may stop early
-    if not others or smallest.form == INTSET:
+    if not others or smallest.encoding_id == INTSET:
         common = smallest.listing()
     return filter_members(common, [other.members for other in others])
 
@@ -268,7 +268,7 @@ def union(sets: Sequence[Set]) -> Iterable[bytes]:
     found: dict[bytes, None] = {}
     for operand in dict.fromkeys(sets):  # a request can repeat a key
         found |= operand.members
-    if all(operand.form == INTSET for operand in sets):
+    if all(operand.encoding_id == INTSET for operand in sets):
         return sorted(found, key=int)
     return found
 
@@ -279,7 +279,8 @@ def difference(first: Set, others: Sequence[Set]) -> Iterable[bytes]:
     Either each member is looked up in each set, or the union of the others is built first. The
     cheaper method is chosen, so the cost never exceeds O(total members).
     """
-    kept = first.listing() if first.form == INTSET else first.members  # the caller may stop early
+    # The caller may stop early.
+    kept = first.listing() if first.encoding_id == INTSET else first.members
     members = [other.members for other in dict.fromkeys(others)]
     if len(first) * len(members) <= len(first) + sum(map(len, members)):
         return filter_members(kept, members, wanted=False)

@@ -22,7 +22,7 @@ from tests.support.payloads import needs_liblzf
 
 def state(value: Any) -> Any:
     """Return all attributes of a collection, including the order of its dicts."""
-    names = "items size members form fields hashtable scores order skiplist"
+    names = "items size members encoding_id fields hashtable scores order skiplist"
     return {name: repr(getattr(value, name)) for name in names.split() if hasattr(value, name)}
 
 
