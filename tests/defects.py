@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from pyredis.base.defects import Defects
+from pyredis.base.bug_log import BugLog
 from tests.tiers import BUILT_ON_THE_SERVER
 
 
@@ -19,14 +19,14 @@ from tests.tiers import BUILT_ON_THE_SERVER
 def forbidding_defects() -> Iterator[None]:
     """Fail the test at the end of this block if a server has logged a bug within it."""
     reported: list[str] = []
-    log_bug = Defects.log_bug
+    log_bug = BugLog.log_bug
 
-    def record(defects: Defects, *lines: str, error: BaseException | None = None) -> None:
+    def record(bug_log: BugLog, *lines: str, error: BaseException | None = None) -> None:
         reported.extend(lines)
-        log_bug(defects, *lines, error=error)
+        log_bug(bug_log, *lines, error=error)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Defects, "log_bug", record)
+        patch.setattr(BugLog, "log_bug", record)
         yield
     if reported:
         pytest.fail("A server has logged a bug: " + "\n".join(reported), pytrace=False)

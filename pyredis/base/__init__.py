@@ -20,7 +20,7 @@ the protocols between nodes. Look the other files up when you meet them:
     interfaces/    clocks, random numbers, files and links, as the algorithms see them
     timers.py      deadlines and backoff, for Sentinel and the cluster
     quorum.py      vote counting, for Sentinel and the cluster
-    defects.py     logs the server's own bugs
+    bug_log.py     logs the server's own bugs
     starting.py    keeps the garbage collector out of large imports
     copying.py     copies of large strings that let other threads run
     printing.py    prints untrusted text without its control characters

@@ -546,7 +546,7 @@ class Settings:
         0,
         change=AT_START,
         note="Up to the entry with this index, commands in Raft's log are skipped if they fail. It "
-        "is for the case that a defect has stopped all members.",
+        "is for the case that a bug has stopped all members.",
     )
     raft_log_max_size: int = size(
         32 * _MB,

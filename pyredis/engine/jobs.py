@@ -18,7 +18,7 @@ including the primary's and those that connect later.
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from pyredis.base.defects import Defects, name_of
+from pyredis.base.bug_log import BugLog, name_of
 
 if TYPE_CHECKING:
     from pyredis.engine.sessions.session import Session
@@ -28,12 +28,12 @@ class JobRunner:
     """The job runner of one engine, which also holds its exit status."""
 
     def __init__(
-        self, defects: Defects, drop: Callable[[Session], None], close_all: Callable[[bool], None]
+        self, bug_log: BugLog, drop: Callable[[Session], None], close_all: Callable[[bool], None]
     ) -> None:
         """``drop`` disconnects a client whose job has failed. ``close_all`` closes every session,
         after sending the pending replies if its argument is true.
         """
-        self.defects = defects
+        self.bug_log = bug_log
         self.exit_status: int | None = None  # set once the server is stopping
         self.on_exit: list[Callable[[], None]] = []  # callbacks that ``end`` runs
         self._drop = drop
@@ -49,7 +49,7 @@ class JobRunner:
         try:
             job(*args)
         except Exception:
-            self.defects.report(name_of(job))
+            self.bug_log.report(name_of(job))
             return False
         return True
 
@@ -62,7 +62,7 @@ class JobRunner:
 
     def on_failure(self, session: Session, what: str) -> None:
         """Log the exception being handled, and disconnect the client whose job raised it."""
-        self.defects.report(what, f" for addr={session.address.peer}")
+        self.bug_log.report(what, f" for addr={session.address.peer}")
         self._drop(session)
 
     def end(self, status: int, *, send_replies: bool = True) -> None:
@@ -78,5 +78,5 @@ class JobRunner:
             try:
                 job()
             except Exception:
-                self.defects.report(name_of(job))
+                self.bug_log.report(name_of(job))
         self._close_all(send_replies)

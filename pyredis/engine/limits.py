@@ -148,7 +148,7 @@ def abort_replica(engine: Engine, session: Session, reply: object) -> None:
         f"{session.replica.name}",
     )
     if isinstance(reply, Error):
-        engine.jobs.defects.log(
+        engine.jobs.bug_log.log(
             "== CRITICAL == This master is sending an error to its replica: "
             f"'{reply.text.decode('utf-8', 'backslashreplace')}' after processing the command "
             f"'{command}'",

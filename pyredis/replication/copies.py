@@ -44,7 +44,7 @@ class Copy(NamedTuple):
     has_restarted: bool = False
 
     @property
-    def defect(self) -> str:
+    def reason_to_wait(self) -> str:
         """Why a failover should wait for a better copy, or "" if this is an ordinary replica."""
         if self.holding is Holding.EMPTY:
             return "is empty"
@@ -95,7 +95,7 @@ def wait_for(
     one: it proves that the process is dead, not that the disk is. ``failed_ms`` is the time at
     which the primary failed.
     """
-    if not best.defect or not holders:
+    if not best.reason_to_wait or not holders:
         return None
     holder = max(holders, key=holders.__getitem__)
     # A server that comes and goes must not prolong the wait.

@@ -63,7 +63,7 @@ class Divergence:
         engine, config = self._engine, self._engine.config
         error = reply.text.decode("utf-8", "backslashreplace")
         engine.stats.unexpected_errors += 1
-        engine.jobs.defects.log(
+        engine.jobs.bug_log.log(
             "== CRITICAL == This replica is sending an error to its master: "
             f"'{error}' after processing the command '{command}'",
             replicated_command=command,

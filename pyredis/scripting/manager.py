@@ -17,7 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from pyredis.base.defects import traceback_lines
+from pyredis.base.bug_log import traceback_lines
 from pyredis.base.interfaces.machine import Address
 from pyredis.base.starting import load
 from pyredis.engine.context import PreservedContext
@@ -492,7 +492,7 @@ class Scripting:
         if isinstance(sys.exception(), MemoryError):
             return Error(SHORTAGE)
         hidden = self.engine.config.hide_user_data_from_log
-        self.engine.jobs.defects.log_bug(
+        self.engine.jobs.bug_log.log_bug(
             f"{where} failed in a script", *traceback_lines(hidden), error=sys.exception()
         )
         self.engine.stats.unexpected_errors += 1

@@ -11,7 +11,7 @@ import signal
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from pyredis.base.defects import BUG_REPORT
+from pyredis.base.bug_log import BUG_REPORT
 from pyredis.base.interfaces.system import Children, SystemClock
 from pyredis.base.system import CAN_FORK, linux, signals, sockets
 from pyredis.config.config import Config
@@ -54,7 +54,7 @@ class Program:
         self.supervisor = supervisor
         self.loop = sockets.new_event_loop()
         asyncio.set_event_loop(self.loop)
-        self.loop.set_exception_handler(lambda loop, context: self._report_defect(context))
+        self.loop.set_exception_handler(lambda loop, context: self._report_bug(context))
         self.host = ProcessHost(
             log,
             home,
@@ -263,11 +263,11 @@ class Program:
         signals.on_hangup(signal.SIG_IGN)
         signals.ignore_broken_pipes()
 
-    def _report_defect(self, context: dict[str, Any]) -> None:
+    def _report_bug(self, context: dict[str, Any]) -> None:
         """Log an unhandled exception from an event loop callback as a bug report."""
         message = context.get("message", "")
         error = context.get("exception")
         if isinstance(error, Exception):
-            self.engine.jobs.defects.report("an event loop callback", f": {message}", error)
+            self.engine.jobs.bug_log.report("an event loop callback", f": {message}", error)
         else:
             self.log("warning", f"{BUG_REPORT} {message}")

@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, cast
 
-from pyredis.base.defects import BUG_REPORT
+from pyredis.base.bug_log import BUG_REPORT
 from pyredis.base.system import IS_LINUX
 from pyredis.lab.checks.outcome import Outcome, Violation
 from pyredis.lab.clients.client import SimClient

@@ -74,9 +74,9 @@ class BestCopy(Extension):
         if not toolkit.may_start(group, now_ms):
             return None
         if wait := self._wait(now_ms):
-            reason = f"{wait.best.name} {wait.best.defect}, and {wait.holder} may come back with "
+            reason = f"{wait.best.name} {wait.best.reason_to_wait}, and {wait.holder} may "
             way_out = f"SENTINEL FAILOVER {group.name} promotes now"
-            reason += f"the data (ha-data-wait); {way_out}"
+            reason += f"come back with the data (ha-data-wait); {way_out}"
             return Delay(wait.until_ms, reason, names_way_out=True)
         return None
 
@@ -86,8 +86,8 @@ class BestCopy(Extension):
         nodes = {node.name: node for node in selection.eligible}
         ranked = copies.rank(_proven_copy(group, node) for node in selection.eligible)
         for copy in ranked:
-            if copy.defect:
-                selection.remarks[nodes[copy.name]] = f"it {copy.defect}"
+            if copy.reason_to_wait:
+                selection.remarks[nodes[copy.name]] = f"it {copy.reason_to_wait}"
         # Clients may already have written to a server that has taken over.
         order = (nodes[entry.name] for entry in ranked)
         selection.eligible = sorted(
@@ -117,7 +117,7 @@ class BestCopy(Extension):
         """
         group = self.group
         if _is_selecting_automatically(group) and (wait := self._wait(now_ms)):
-            detail = f"{wait.best.name} {wait.best.defect}"
+            detail = f"{wait.best.name} {wait.best.reason_to_wait}"
             group.abort(now_ms, AbortReason.NO_ELIGIBLE_REPLICA, detail)
             group.last_attempt_ms = None  # Our wait replaces the plain one between attempts.
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.base.defects import BUG_REPORT
+from pyredis.base.bug_log import BUG_REPORT
 from tests.support.recorded import RecordedServer, running_recorder
 
 

@@ -83,7 +83,7 @@ def delete_ledgers_on_promotion(replication: Replication) -> None:
 def keep_running_after_shutdown(work: JobRunner, status: int, send_replies: bool = True) -> None:
     work.exit_status = status
     engine = work._drop.__self__  # type: ignore[attr-defined]
-    engine.run = JobRunner(work.defects, work._drop, work._close_all).run
+    engine.run = JobRunner(work.bug_log, work._drop, work._close_all).run
 
 
 def monotonic_clock_that_jumps(clock: SimClock) -> int:

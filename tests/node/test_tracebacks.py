@@ -1,6 +1,6 @@
 """Tracebacks for the log, with and without client data."""
 
-from pyredis.base.defects import traceback_lines
+from pyredis.base.bug_log import traceback_lines
 
 
 def failing(hidden: bool) -> str:

@@ -22,7 +22,7 @@ from textwrap import dedent
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
-from pyredis.base.defects import Defects
+from pyredis.base.bug_log import BugLog
 from pyredis.cluster.model.events import ClaimReason
 from pyredis.cluster.rules import claims, health, redirects
 from pyredis.cluster.server import admission, commands, keys, routes, service
@@ -154,7 +154,7 @@ class Replacement:
         so it may also break after a wrong decision. That is not reported as a bug of the server.
         """
         patches: list[Patch] = [
-            (Defects, "log_bug", lambda defects, *lines, error=None: defects.log(self.breakdown())),
+            (BugLog, "log_bug", lambda bug_log, *lines, error=None: bug_log.log(self.breakdown())),
             (simulated, "error_lines", lambda error: [self.breakdown()]),
         ]
         for rule in self.rules:

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from pyredis.base.defects import Defect
+from pyredis.base.bug_log import BugReport
 from pyredis.config.config import encode
 from pyredis.lab.nodes.host import ProcessEnd
 from pyredis.lab.tracebacks import error_lines, server_calls
@@ -220,7 +220,7 @@ class SimNode:
         """Return whether this incarnation of the process still exists."""
         return incarnation == self.incarnation and self.state is not ProcessState.DOWN
 
-    def report_defect(self, defect: Defect) -> None:
+    def report_defect(self, defect: BugReport) -> None:
         """Pass on a defect that the program has logged, unless the scenario has caused it."""
         command = defect.replicated_command
         if not (command and self.may_fail_in_stream(command)):

@@ -8,7 +8,7 @@ import gc
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from pyredis.base.defects import BUG_REPORT, traceback_lines
+from pyredis.base.bug_log import BUG_REPORT, traceback_lines
 from pyredis.persistence.aof.loading import AofError
 from pyredis.persistence.loading import LoadError
 

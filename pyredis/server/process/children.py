@@ -25,7 +25,7 @@ import warnings
 from collections.abc import Callable
 from typing import Final, NoReturn
 
-from pyredis.base.defects import BUG_REPORT, traceback_lines
+from pyredis.base.bug_log import BUG_REPORT, traceback_lines
 from pyredis.base.interfaces.system import ChildEnd, ChildReport, Job, Report, StreamJob, Write
 from pyredis.base.log_levels import LogLevel
 from pyredis.base.system import linux

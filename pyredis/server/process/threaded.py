@@ -18,7 +18,7 @@ from collections import deque
 from collections.abc import Callable
 from typing import Final
 
-from pyredis.base.defects import BUG_REPORT, traceback_lines
+from pyredis.base.bug_log import BUG_REPORT, traceback_lines
 from pyredis.base.interfaces.system import KILLED, ChildEnd, ChildReport, Job, StreamJob
 from pyredis.base.log_levels import LogLevel
 

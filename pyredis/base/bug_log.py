@@ -1,7 +1,7 @@
 """Logging of unexpected exceptions (bugs in the server), after which the server keeps running.
 
 A failure affects only the client or job concerned, so it can recur in every event loop iteration
-and fill the disk with tracebacks. ``Defects`` logs the full traceback once, and after that a repeat
+and fill the disk with tracebacks. ``BugLog`` logs the full traceback once, and after that a repeat
 count at most once per minute.
 
 An exception message may quote client data (``KeyError: b'name:of:a:key'``). With
@@ -22,7 +22,7 @@ _FIRST_REPORT: Final = "{what} failed{detail}: {exception}"  # for both writing 
 _REPEAT_INTERVAL_NS: Final = 60_000_000_000
 
 
-class Defect(NamedTuple):
+class BugReport(NamedTuple):
     """A bug or an inconsistency that a server has logged."""
 
     summary: str  # the first line of the report
@@ -38,14 +38,14 @@ class _Repeats:
     count: int = 0
 
 
-class Defects:
+class BugLog:
     """The rate-limited log of one server's unexpected exceptions."""
 
     def __init__(
         self, log: Callable[[str], None], hides: Callable[[], bool], clock_ns: Callable[[], int]
     ) -> None:
         """``log`` writes a warning, and ``hides`` says whether to omit user data."""
-        self.observers: list[Callable[[Defect], None]] = []
+        self.observers: list[Callable[[BugReport], None]] = []
         """Callbacks that get each report. The simulator fails the run."""
         self._log = log
         self._hides = hides
@@ -89,11 +89,11 @@ class Defects:
         for line in (summary, *details):
             self._log(line)
         for observer in self.observers:
-            observer(Defect(summary, replicated_command, error))
+            observer(BugReport(summary, replicated_command, error))
 
 
 def reported_exceptions(log: str) -> list[str]:
-    """Return the exceptions that ``Defects.report`` has written to the log of another process."""
+    """Return the exceptions that ``BugLog.report`` has written to the log of another process."""
     summary = _FIRST_REPORT.format(what=".*?", detail=".*?", exception="(.*)")
     return re.findall(f"{BUG_REPORT} {summary}", log)
 
