@@ -6,7 +6,7 @@ primary returns a moment later, with all its data on disk, it is emptied too.
 
 Sentinel's extension ``best-copy`` applies one rule instead:
 
-1. Rank the replicas that Redis could promote by what they provably hold (``rank``).
+1. Rank the replicas that Redis could promote by their proven freshness (``rank``).
 2. If the best is empty, foreign or from before a restart, and a server that is known to have the
    data may come back, wait for that server, but no longer than ``ha-data-wait`` (``wait_for``).
 3. Promote the best.
@@ -24,10 +24,10 @@ DEFAULT_WAIT_FACTOR: Final = 10  # By default, the wait lasts so many failure ti
 DEFAULT_WAIT_MAX_MS: Final = 60_000
 
 
-class Holding(IntEnum):
-    """What a server provably holds; smaller is better."""
+class Freshness(IntEnum):
+    """How fresh a server's data provably is; smaller is better."""
 
-    HISTORY = 0  # the group's replication history, up to its offset
+    CURRENT = 0  # the group's replication history, up to its offset
     OLD_DATA = 1  # keys of an earlier or unknown history: from an AOF, for example
     EMPTY = 2  # The server has no keys, and has not synchronized since it started.
     FOREIGN = 3  # a copy of a server outside the group
@@ -37,8 +37,8 @@ class Copy(NamedTuple):
     """What is known about the data of a server that could be promoted."""
 
     name: str
-    holding: Holding
-    offset: int  # the offset in the group's history; it counts only with ``Holding.HISTORY``
+    freshness: Freshness
+    offset: int  # the offset in the group's history; it counts only with ``Freshness.CURRENT``
     was_in_sync: bool = True  # The server received the stream until the primary failed.
     # The server has restarted and has not synchronized since, so its files may lack writes.
     has_restarted: bool = False
@@ -46,11 +46,11 @@ class Copy(NamedTuple):
     @property
     def reason_to_wait(self) -> str:
         """Why a failover should wait for a better copy, or "" if this is an ordinary replica."""
-        if self.holding is Holding.EMPTY:
+        if self.freshness is Freshness.EMPTY:
             return "is empty"
-        if self.holding is Holding.FOREIGN:
+        if self.freshness is Freshness.FOREIGN:
             return "has the data of another group"
-        is_old = self.holding is Holding.OLD_DATA or self.has_restarted
+        is_old = self.freshness is Freshness.OLD_DATA or self.has_restarted
         return "has data from before a restart" if is_old else ""
 
 
@@ -69,12 +69,12 @@ def rank(copies: Iterable[Copy]) -> list[Copy]:
     not favor a replica that had stopped earlier, for any cause, if another has more of the stream.
     """
     copies = list(copies)
-    most = max((copy.offset for copy in copies if copy.holding is Holding.HISTORY), default=0)
+    most = max((copy.offset for copy in copies if copy.freshness is Freshness.CURRENT), default=0)
 
-    def key(copy: Copy) -> tuple[Holding, int]:
-        has_stopped = copy.holding is Holding.HISTORY and not copy.was_in_sync
+    def key(copy: Copy) -> tuple[Freshness, int]:
+        has_stopped = copy.freshness is Freshness.CURRENT and not copy.was_in_sync
         missed_bytes = most - copy.offset if has_stopped else 0
-        return copy.holding, missed_bytes
+        return copy.freshness, missed_bytes
 
     return sorted(copies, key=key)
 

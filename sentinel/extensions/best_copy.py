@@ -4,12 +4,12 @@
 or has the best priority. The primary returns a moment later with its data on disk, and is emptied
 too. Scenario: ``best-copy.txt``.
 
-**Here** the rule of ``pyredis/replication/copies.py`` decides; ``model/holdings.py`` says what each
-server holds, as far as INFO shows. A primary whose ``startup-guard`` cannot take its data back is
-down at once, before the replicas copy it. The choice is among the replicas that the plain rules
-would promote: if these exclude all, the group stays down, as in Redis. No empty replica is selected
-while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER. A failover
-is aborted if the selected replica disconnects, since it may return empty.
+**Here** the rule of ``pyredis/replication/copies.py`` decides; ``model/freshness.py`` says how
+fresh each server's data is, as far as INFO shows. A primary whose ``startup-guard`` cannot take its
+data back is down at once, before the replicas copy it. The choice is among the replicas that the
+plain rules would promote: if these exclude all, the group stays down, as in Redis. No empty replica
+is selected while the primary is up and its last INFO shows keys, not even on SENTINEL FAILOVER. A
+failover is aborted if the selected replica disconnects, since it may return empty.
 
 **The price:** an outage of up to ``ha-data-wait`` if the server with the data does not come back.
 If all servers were down, it counts from the start of the first; further restarts do not renew it.
@@ -22,7 +22,7 @@ from dataclasses import dataclass
 from pyredis.base.timers import NEVER
 from pyredis.replication import copies
 from pyredis.sentinel import toolkit
-from pyredis.sentinel.model import holdings
+from pyredis.sentinel.model import freshness
 from pyredis.sentinel.model.attachment import Delay, Extension
 from pyredis.sentinel.model.events import AbortReason, Ineligibility, SdownReason
 from pyredis.sentinel.model.failover import Mode, Selection, State
@@ -91,7 +91,7 @@ class BestCopy(Extension):
         # Clients may already have written to a server that has taken over.
         order = (nodes[entry.name] for entry in ranked)
         selection.eligible = sorted(
-            order, key=lambda node: not holdings.has_taken_over(group, node)
+            order, key=lambda node: not freshness.has_taken_over(group, node)
         )
 
     def _track_outage(self, now_ms: int) -> None:
@@ -165,7 +165,7 @@ class BestCopy(Extension):
         }
         directive_ms = group.shared.settings.ha_data_wait
         limit_ms = copies.wait_limit_ms(directive_ms, group.settings.down_after_ms)
-        best = holdings.copy_of(group, candidates[0])
+        best = freshness.copy_of(group, candidates[0])
         return copies.wait_for(best, holders, wait_from_ms, limit_ms, now_ms)
 
     def _first_start_ms(self, candidates: list[MonitoredNode]) -> int:
@@ -189,7 +189,7 @@ def _exclude_empty_replicas(group: Group, selection: Selection) -> None:
     if not _is_serving_keys(group):
         return
     for node in group.replicas.values():
-        if holdings.holding(group, node) is copies.Holding.EMPTY:
+        if freshness.freshness_of(group, node) is copies.Freshness.EMPTY:
             selection.exclude(node, Ineligibility.EMPTY)
 
 
@@ -201,7 +201,7 @@ def _is_serving_keys(group: Group) -> bool:
 
 def _proven_copy(group: Group, node: MonitoredNode) -> copies.Copy:
     """Describe a candidate's data, without trusting an INFO from before the primary's failure."""
-    copy = holdings.copy_of(group, node)
+    copy = freshness.copy_of(group, node)
     if _is_selecting_automatically(group) and not node.has_reported(toolkit.failure_ms(group)):
         # The replica may have been cut off since that INFO, so its priority must not outweigh the
         # larger offset of another.
@@ -216,7 +216,7 @@ def _is_selecting_automatically(group: Group) -> bool:
 
 def _earliest_start_ms(nodes: list[MonitoredNode]) -> int:
     """Return the earliest time at which one of these servers can have started."""
-    return min(holdings.started_at_ms(node) for node in nodes) - holdings.INFO_RESOLUTION_MS
+    return min(freshness.started_at_ms(node) for node in nodes) - freshness.INFO_RESOLUTION_MS
 
 
 def _failed_at_ms(group: Group, down_since_ms: int) -> int:
@@ -238,7 +238,7 @@ def _may_bring_data(group: Group, now_ms: int, node: MonitoredNode) -> bool:
     """Return whether a server is away or loading, and had the data when it was last seen."""
     is_away = not group.is_responsive(now_ms, node) or node.is_rebooting
     # That the primary's last INFO showed no keys proves nothing: it has accepted writes since.
-    return is_away and (node is group.primary or holdings.has_data(group, node))
+    return is_away and (node is group.primary or freshness.has_data(group, node))
 
 
 def has_lost_data(group: Group) -> bool:
@@ -252,7 +252,7 @@ def _has_keys_to_lose(group: Group, node: MonitoredNode) -> bool:
     if node.is_down or node.reported_ms is None:
         return False
     # A report from before the primary's restart proves nothing: keys may have arrived since.
-    is_current = node.reported_ms > holdings.started_at_ms(group.primary)
+    is_current = node.reported_ms > freshness.started_at_ms(group.primary)
     if is_current and (node.report.is_empty or node.report.is_synced):
         return False
-    return holdings.has_data(group, node)
+    return freshness.has_data(group, node)

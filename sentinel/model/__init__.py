@@ -8,7 +8,7 @@ failover.py       the table of transitions
 identity.py       adding discovered servers, with one entry for each
 names.py          DNS lookups that never block
 histories.py      replication IDs
-holdings.py       what each server holds, for ``best-copy``
+freshness.py      how fresh each server's data is, for ``best-copy``
 links.py          connections, pending requests, and how long a server has been silent
 info.py           the parser for INFO
 messages.py       the parser for hello messages

@@ -4,14 +4,14 @@ from itertools import permutations
 
 import pytest
 
-from pyredis.replication.copies import Copy, Holding, rank, wait_for, wait_limit_ms
+from pyredis.replication.copies import Copy, Freshness, rank, wait_for, wait_limit_ms
 
-REPLICA = Copy("b", Holding.HISTORY, 100)
-EMPTY = Copy("e", Holding.EMPTY, 0, was_in_sync=False, has_restarted=True)
+REPLICA = Copy("b", Freshness.CURRENT, 100)
+EMPTY = Copy("e", Freshness.EMPTY, 0, was_in_sync=False, has_restarted=True)
 
 
 def stopped(offset: int) -> Copy:
-    return Copy(f"stopped at {offset}", Holding.HISTORY, offset, was_in_sync=False)
+    return Copy(f"stopped at {offset}", Freshness.CURRENT, offset, was_in_sync=False)
 
 
 @pytest.mark.parametrize(
@@ -21,9 +21,9 @@ def stopped(offset: int) -> Copy:
         [stopped(100), stopped(50), stopped(40)],
         [
             stopped(1),
-            Copy("from an AOF", Holding.OLD_DATA, 500),
-            Copy("empty", Holding.EMPTY, 600),
-            Copy("foreign", Holding.FOREIGN, 700),
+            Copy("from an AOF", Freshness.OLD_DATA, 500),
+            Copy("empty", Freshness.EMPTY, 600),
+            Copy("foreign", Freshness.FOREIGN, 700),
         ],
     ],
 )
@@ -31,13 +31,15 @@ def test_copies_are_ranked_by_what_they_hold(order: list[Copy]) -> None:
     assert all(rank(each) == order for each in permutations(order))
 
 
-@pytest.mark.parametrize("other", [Copy("in sync, but behind", Holding.HISTORY, 99), stopped(100)])
+@pytest.mark.parametrize(
+    "other", [Copy("in sync, but behind", Freshness.CURRENT, 99), stopped(100)]
+)
 def test_the_order_of_redis_stands_unless_a_copy_is_known_to_lack_writes(other: Copy) -> None:
     assert all(rank(each) == list(each) for each in permutations([REPLICA, other]))
 
 
 def test_offsets_of_unknown_histories_are_not_compared() -> None:
-    copies = [Copy(name, Holding.OLD_DATA, offset) for name, offset in (("b", 1), ("c", 2))]
+    copies = [Copy(name, Freshness.OLD_DATA, offset) for name, offset in (("b", 1), ("c", 2))]
     assert rank(copies) == copies
 
 
@@ -51,8 +53,8 @@ def test_an_ordinary_replica_is_promoted_at_once() -> None:
     [
         EMPTY,
         REPLICA._replace(has_restarted=True),
-        REPLICA._replace(holding=Holding.OLD_DATA),
-        REPLICA._replace(holding=Holding.FOREIGN),
+        REPLICA._replace(freshness=Freshness.OLD_DATA),
+        REPLICA._replace(freshness=Freshness.FOREIGN),
     ],
 )
 def test_the_wait_for_a_better_copy_ends(best: Copy) -> None:

@@ -6,9 +6,9 @@ import pytest
 
 from pyredis.protocol.client.replies import Failure
 from pyredis.protocol.resp import Error
-from pyredis.replication.copies import Holding
+from pyredis.replication.copies import Freshness
 from pyredis.sentinel.extensions import early_demotion
-from pyredis.sentinel.model import histories, holdings
+from pyredis.sentinel.model import freshness, histories
 from pyredis.sentinel.model.actions import Exit
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.failover import Mode, State
@@ -56,22 +56,22 @@ def orders(rig: Rig, node: MonitoredNode) -> list[str]:
 @pytest.mark.parametrize(
     ("facts", "expected"),
     [
-        ({}, Holding.HISTORY),
-        ({"is_empty": True}, Holding.HISTORY),
-        ({"replids": ("ours",)}, Holding.HISTORY),
-        ({"replids": ("ours",), **EMPTY}, Holding.EMPTY),
-        ({"replids": ("ours",), "has_never_synced": True}, Holding.HISTORY),
-        ({"has_never_synced": True}, Holding.OLD_DATA),
-        ({"is_primary": True}, Holding.OLD_DATA),
-        ({"primary": EXTERNAL}, Holding.FOREIGN),
-        ({"primary": ("", 0)}, Holding.HISTORY),
+        ({}, Freshness.CURRENT),
+        ({"is_empty": True}, Freshness.CURRENT),
+        ({"replids": ("ours",)}, Freshness.CURRENT),
+        ({"replids": ("ours",), **EMPTY}, Freshness.EMPTY),
+        ({"replids": ("ours",), "has_never_synced": True}, Freshness.CURRENT),
+        ({"has_never_synced": True}, Freshness.OLD_DATA),
+        ({"is_primary": True}, Freshness.OLD_DATA),
+        ({"primary": EXTERNAL}, Freshness.FOREIGN),
+        ({"primary": ("", 0)}, Freshness.CURRENT),
     ],
     ids=str,
 )
-def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Holding) -> None:
+def test_the_evidence_for_a_replicas_data(rig: Rig, facts: Any, expected: Freshness) -> None:
     rig.group.replids = ["ours"]
     rig.report(rig.replica1, **facts)
-    assert holdings.holding(rig.group, rig.replica1) is expected
+    assert freshness.freshness_of(rig.group, rig.replica1) is expected
 
 
 def test_the_server_that_the_primary_follows_is_not_preferred() -> None:
@@ -99,10 +99,10 @@ def test_an_offset_beyond_the_fork_of_the_primary_is_useless(rig: Rig) -> None:
     rig.report(rig.primary, replica_position=("old", 10))
     rig.report(rig.replica1, replids=("old",), offset=20)
     rig.report(rig.replica2, replids=("new", "old"), offset=15)
-    assert holdings.useful_offset(rig.group, rig.replica1) == 10
-    assert holdings.useful_offset(rig.group, rig.replica2) == 15
+    assert freshness.useful_offset(rig.group, rig.replica1) == 10
+    assert freshness.useful_offset(rig.group, rig.replica2) == 15
     rig.report(rig.primary, is_primary=False)
-    assert holdings.useful_offset(rig.group, rig.replica1) == 20
+    assert freshness.useful_offset(rig.group, rig.replica1) == 20
 
 
 @pytest.mark.parametrize(
@@ -156,9 +156,9 @@ def test_a_promoted_replica_has_taken_over_if_it_had_the_most_data(rig: Rig) -> 
     rig.report(rig.replica1, is_primary=True, replica_position=("ours", 10))
     for copied, expected in ((("ours", 10), False), (("other", 9), False), (("ours", 9), True)):
         rig.report(rig.replica2, replica_position=copied)
-        assert holdings.has_taken_over(rig.group, rig.replica1) is expected
+        assert freshness.has_taken_over(rig.group, rig.replica1) is expected
     rig.replica2.down_since_ms = rig.now
-    assert not holdings.has_taken_over(rig.group, rig.replica1), (
+    assert not freshness.has_taken_over(rig.group, rig.replica1), (
         "there is no replica to compare with"
     )
 

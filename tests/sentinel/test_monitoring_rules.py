@@ -13,7 +13,7 @@ from pyredis.sentinel import scheduler
 from pyredis.sentinel.model import identity, names
 from pyredis.sentinel.model.actions import Resolve, RunScript, ScriptEnded, ScriptStarted
 from pyredis.sentinel.model.events import ReconfigurationReason, SwitchReason
-from pyredis.sentinel.model.holdings import has_taken_over
+from pyredis.sentinel.model.freshness import has_taken_over
 from pyredis.sentinel.model.instances import MonitoredNode
 from pyredis.sentinel.model.links import PENDING_MAX, REPLY_MAX_BYTES
 from pyredis.sentinel.model.messages import Hello

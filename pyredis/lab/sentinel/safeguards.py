@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.lab.run.safeguards import Safeguard
 from pyredis.replication import copies
 from pyredis.sentinel import configuration, toolkit
-from pyredis.sentinel.model import holdings
+from pyredis.sentinel.model import freshness
 from pyredis.sentinel.model.events import Ineligibility
 from pyredis.sentinel.model.instances import Instance
 from pyredis.sentinel.model.votes import Refusal, Vote
@@ -183,7 +183,7 @@ SAFEGUARDS: Final = (
     Safeguard(
         "restart-is-no-promotion",
         "A replica that restarts as a primary was not promoted, and may be empty.",
-        place=holdings,
+        place=freshness,
         function="has_taken_over",
         unprotected=restart_as_promotion,
     ),
@@ -207,7 +207,7 @@ SAFEGUARDS: Final = (
         place=selection,
         function="sort_key",
         unprotected=by_priority_only,
-        also=((holdings, "useful_offset", lambda group, node: 0),),
+        also=((freshness, "useful_offset", lambda group, node: 0),),
     ),
     Safeguard(
         "fresh-info",

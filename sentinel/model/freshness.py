@@ -1,22 +1,22 @@
-"""What each server holds, as far as its last INFO shows. ``best-copy`` ranks servers by this.
+"""The freshness of each server's data, by its last INFO. ``best-copy`` ranks servers by this.
 
-The first line that applies to a server gives its ``Holding``:
+The first line that applies to a server gives its ``Freshness``:
 
-    It has taken over                                        HISTORY
+    It has taken over                                        CURRENT
     It has no keys, and has not synced with a primary        EMPTY
-    It has one of the group's replication IDs                HISTORY
+    It has one of the group's replication IDs                CURRENT
     It has keys, but has not synced with a primary           OLD_DATA
     It follows an external server with another history       FOREIGN
     Another replica has one of the group's replication IDs   OLD_DATA
-    Otherwise                                                HISTORY
+    Otherwise                                                CURRENT
 
-A replica's HISTORY counts as OLD_DATA if a later history has superseded it. A restart from a
-journal or an AOF loses the ID, so OLD_DATA counts as HISTORY if its position is ahead.
+A replica's CURRENT counts as OLD_DATA if a later history has superseded it. A restart from a
+journal or an AOF loses the ID, so OLD_DATA counts as CURRENT if its position is ahead.
 """
 
 from typing import Final
 
-from pyredis.replication.copies import Copy, Holding
+from pyredis.replication.copies import Copy, Freshness
 from pyredis.sentinel.model.group import Group
 from pyredis.sentinel.model.histories import follows_external, has_latest_history, shares_history
 from pyredis.sentinel.model.instances import MonitoredNode
@@ -28,15 +28,15 @@ INITIAL_OFFSET: Final = 1  # a replica that has received nothing reports at most
 def copy_of(group: Group, node: MonitoredNode) -> Copy:
     """Describe a server's data for the rule of the best copy."""
     if has_taken_over(group, node):
-        return Copy(node.name, Holding.HISTORY, node.report.offset)
-    held = holding(group, node)
-    if held is Holding.HISTORY and _is_superseded(group, node):
-        held = Holding.OLD_DATA
-    elif held is Holding.OLD_DATA and _is_ahead_of_linked(group, node):
-        held = Holding.HISTORY
+        return Copy(node.name, Freshness.CURRENT, node.report.offset)
+    freshness = freshness_of(group, node)
+    if freshness is Freshness.CURRENT and _is_superseded(group, node):
+        freshness = Freshness.OLD_DATA
+    elif freshness is Freshness.OLD_DATA and _is_ahead_of_linked(group, node):
+        freshness = Freshness.CURRENT
     return Copy(
         node.name,
-        held,
+        freshness,
         useful_offset(group, node),
         was_in_sync=_was_in_sync(group, node),
         has_restarted=_has_restarted(group, node),
@@ -45,25 +45,25 @@ def copy_of(group: Group, node: MonitoredNode) -> Copy:
 
 def has_data(group: Group, node: MonitoredNode) -> bool:
     """Return whether a server holds data of this group, however old."""
-    return holding(group, node) < Holding.EMPTY
+    return freshness_of(group, node) < Freshness.EMPTY
 
 
-def holding(group: Group, node: MonitoredNode) -> Holding:
+def freshness_of(group: Group, node: MonitoredNode) -> Freshness:
     """Classify a server by the replication IDs, the link and the keys in its last INFO."""
     # The snapshot of a first full sync has the group's replication ID, and often no keys.
     if _is_unconnected(node) and node.report.is_empty:
-        return Holding.EMPTY
+        return Freshness.EMPTY
     if shares_history(group, node):
-        return Holding.HISTORY
+        return Freshness.CURRENT
     # The keys may come from an AOF, for example, which has no replication ID.
     if _is_unconnected(node):
-        return Holding.OLD_DATA
+        return Freshness.OLD_DATA
     if follows_external(group, node) and _differs_from_group(group, node):
-        return Holding.FOREIGN
+        return Freshness.FOREIGN
     # It has followed a member under an ID that we have not seen: we have just started, or the
     # primary has. That counts unless another replica has better proof.
     has_better = any(shares_history(group, replica) for replica in _linked_replicas(group))
-    return Holding.OLD_DATA if has_better else Holding.HISTORY
+    return Freshness.OLD_DATA if has_better else Freshness.CURRENT
 
 
 def _is_unconnected(node: MonitoredNode) -> bool:
