@@ -32,7 +32,7 @@ about to be overwritten:
 
     journal/       the writes since the last snapshot
     position.py    which writes a copy of the data has
-    labels.py      the metadata at the beginning of each file
+    metadata.py    the metadata at the beginning of each file
     kept.py        the folder for data that is replaced by data that lacks some of its writes
     space.py       which files are deleted when the disk is full
     data_files.py  what happens to the other files when the snapshot is replaced

@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING
 from pyredis.persistence.journal import stamp
 from pyredis.persistence.journal.journal import Journal, State
 from pyredis.persistence.kept import FOLDER
-from pyredis.persistence.labels import (
+from pyredis.persistence.metadata import (
     ABSENT,
     AOF_END,
     NAME,
     POSITION,
-    Label,
+    SnapshotMetadata,
     chunks_of,
-    label_of,
+    metadata_of,
     position_of,
 )
 from pyredis.persistence.position import UNWRITTEN
@@ -201,25 +201,25 @@ class DataFiles:
         if ok:
             self._set_snapshots(name)
 
-    def _keep_old_files(self, file: RdbFile, *winners: Position | None) -> Label:
+    def _keep_old_files(self, file: RdbFile, *winners: Position | None) -> SnapshotMetadata:
         """Copy a snapshot and its journal to ``kept`` if their writes would otherwise be lost.
 
         ``winners`` are the positions of the data that lives on. No copy is needed of writes that a
-        winner contains. Return the snapshot's label.
+        winner contains. Return the snapshot's metadata.
         """
         disk, kept = file.disk, self._saver.kept
-        label = Label()
+        metadata = SnapshotMetadata()
         journal = self.journal.foreign_files() if self._config.save else []
         with contextlib.suppress(OSError):  # A file that cannot be read cannot be kept.
-            label = label_of(*file)
+            metadata = metadata_of(*file)
             end = position_of(disk, journal)
-            losers = [end] if label.head.is_blank else [end, label.position]
-            names = [file.name, *journal] if label.name != ABSENT else journal
+            losers = [end] if metadata.head.is_blank else [end, metadata.position]
+            names = [file.name, *journal] if metadata.name != ABSENT else journal
             if all(_is_contained(loser, winners) for loser in losers) or kept.keep(
-                names[0], f"{label.name} {end}", dict.fromkeys(names, disk)
+                names[0], f"{metadata.name} {end}", dict.fromkeys(names, disk)
             ):
                 self.journal.take_over(journal)
-        return label
+        return metadata
 
     # Data from another server
 
@@ -246,7 +246,7 @@ class DataFiles:
         name = ""
         if self._plan is not None and self._saver.position() is not None:
             with contextlib.suppress(OSError):
-                name = label_of(*file).name
+                name = metadata_of(*file).name
         self._set_snapshots(name)
         if name:
             self.journal.resume(name, {})

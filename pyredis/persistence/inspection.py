@@ -3,7 +3,7 @@
 from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.journal import files, stamp
-from pyredis.persistence.labels import Label, label_of, position_of
+from pyredis.persistence.metadata import SnapshotMetadata, metadata_of, position_of
 from pyredis.persistence.startup import Folder, JournalFacts
 
 if TYPE_CHECKING:
@@ -17,13 +17,13 @@ _UNREAD: Final = "unread"  # This stands in for the ID of a snapshot that nothin
 def inspect_folder(saver: Saver, aof: AofFiles) -> Folder:
     """Return what the server's folder holds. ``aof`` must have read its manifest."""
     config, snapshot = saver.engine.config, saver.place()
-    label, snapshot_error = _inspect_snapshot(saver)
+    metadata, snapshot_error = _inspect_snapshot(saver)
     has_aof, aof_error = aof.inspect()
     return Folder(
-        snapshot=label,
+        snapshot=metadata,
         snapshot_error=snapshot_error,
         is_snapshot_locked=config.appendonly and saver.claims.is_snapshot_foreign(),
-        journal=_inspect_journal(snapshot, label),
+        journal=_inspect_journal(snapshot, metadata),
         has_aof=has_aof,
         aof_end=aof.end(),
         aof_error=aof_error,
@@ -31,39 +31,39 @@ def inspect_folder(saver: Saver, aof: AofFiles) -> Folder:
     )
 
 
-def _inspect_snapshot(saver: Saver) -> tuple[Label, str]:
+def _inspect_snapshot(saver: Saver) -> tuple[SnapshotMetadata, str]:
     config, snapshot = saver.engine.config, saver.place()
     assert saver.disk is not None
     if not config.dbfilename:  # People use an empty name to keep Redis from loading anything.
-        return Label(), ""
+        return SnapshotMetadata(), ""
     folder, name = saver.disk.resolve(config.dbfilename)
     if config.protect_files and folder is not saver.disk and not folder.exists(name):
-        return Label(), (
+        return SnapshotMetadata(), (
             f"{config.dbfilename} is a link to {name} in {folder.folder}, which does not exist. "
             "Mount its disk. To start without it, remove the link, or start once with "
             "protect-files no."
         )
     try:
         if config.notes_positions or files.all_files(snapshot):
-            return label_of(*snapshot), ""
-        # Only check that the file can be read. If Redis wrote it, its label would cost a hash of
+            return metadata_of(*snapshot), ""
+        # Only check that the file can be read. If Redis wrote it, its metadata would cost a hash of
         # the whole file.
         snapshot.open().close()
     except FileNotFoundError:
-        return Label(), ""
+        return SnapshotMetadata(), ""
     except OSError as error:
-        return Label(), (
+        return SnapshotMetadata(), (
             f"Fatal error: can't open the RDB file {config.dbfilename} for reading: "
             f"{error.strerror}"
         )
-    return Label(_UNREAD), ""
+    return SnapshotMetadata(_UNREAD), ""
 
 
-def _inspect_journal(snapshot: RdbFile, label: Label) -> JournalFacts:
+def _inspect_journal(snapshot: RdbFile, metadata: SnapshotMetadata) -> JournalFacts:
     if not (names := files.all_files(snapshot)):
         return JournalFacts()
     try:
-        chain = files.chain(snapshot, label.name)
+        chain = files.chain(snapshot, metadata.name)
         strays = tuple(name for name in names if name not in chain)
         return JournalFacts(
             heads=chain,
@@ -72,7 +72,7 @@ def _inspect_journal(snapshot: RdbFile, label: Label) -> JournalFacts:
             has_writes=files.has_writes(snapshot, list(chain)),
             strays=strays,
             strays_position=position_of(snapshot.disk, strays),
-            is_stamp_valid=not chain or stamp.is_valid(snapshot, label.name),
+            is_stamp_valid=not chain or stamp.is_valid(snapshot, metadata.name),
         )
     except OSError as error:
         return JournalFacts(

@@ -13,7 +13,7 @@ import zlib
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.labels import chunks_of
+from pyredis.persistence.metadata import chunks_of
 from pyredis.persistence.store import StoreError, store
 
 if TYPE_CHECKING:

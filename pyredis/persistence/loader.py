@@ -17,8 +17,8 @@ from pyredis.persistence.aof.loading import AofError, AofLoading
 from pyredis.persistence.data_files import DataFiles
 from pyredis.persistence.inspection import inspect_folder
 from pyredis.persistence.journal.files import is_base
-from pyredis.persistence.labels import position_of
 from pyredis.persistence.loading import LoadError, Loading, log_summary
+from pyredis.persistence.metadata import position_of
 from pyredis.persistence.position import UNWRITTEN, Position
 from pyredis.persistence.startup import Damage, Folder, Next, Plan, Source, plan_start
 

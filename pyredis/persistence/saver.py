@@ -28,7 +28,7 @@ from pyredis.engine.gates import GateOrder, rdb_save_failed
 from pyredis.persistence.claims import Claims
 from pyredis.persistence.delays import key_delay_us
 from pyredis.persistence.kept import Kept
-from pyredis.persistence.labels import POSITION
+from pyredis.persistence.metadata import POSITION
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
 from pyredis.persistence.space import DiskSpace

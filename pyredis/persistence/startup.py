@@ -22,7 +22,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
 from pyredis.persistence.journal.files import Heads, is_base
-from pyredis.persistence.labels import ABSENT, AOF_END, Label
+from pyredis.persistence.metadata import ABSENT, AOF_END, SnapshotMetadata
 from pyredis.persistence.position import UNWRITTEN, Position
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class JournalFacts(NamedTuple):
 class Folder(NamedTuple):
     """All that a start knows of its folder. An error is a message for the log, or ""."""
 
-    snapshot: Label = Label()
+    snapshot: SnapshotMetadata = SnapshotMetadata()
     snapshot_error: str = ""
     is_snapshot_locked: bool = False  # Another server is writing the snapshot and the journal.
     journal: JournalFacts = JournalFacts()

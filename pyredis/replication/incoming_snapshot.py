@@ -17,8 +17,8 @@ before loading in the first two modes. Clients see no difference: they get LOADI
 import contextlib
 from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.labels import as_fields, position_in
 from pyredis.persistence.loading import LoadError, Loading
+from pyredis.persistence.metadata import as_fields, position_in
 from pyredis.persistence.saver import RdbFile
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from pyredis.persistence.labels import is_snapshot_name
+from pyredis.persistence.metadata import is_snapshot_name
 from pyredis.persistence.saver import RdbFile
 from pyredis.protocol.resp import encode_command
 from pyredis.server.inmemory.disk import SimDisk

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from pyredis.persistence.labels import position_of
+from pyredis.persistence.metadata import position_of
 from pyredis.persistence.position import FORKS_MAX, UNWRITTEN, Position, parse
 from pyredis.server.inmemory.disk import SimDisk
 from tests.support.group import Group

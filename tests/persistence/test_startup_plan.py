@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from pyredis.config.config import Config
-from pyredis.persistence.labels import AOF_END, Head, Label
+from pyredis.persistence.metadata import AOF_END, Head, SnapshotMetadata
 from pyredis.persistence.position import Position
 from pyredis.persistence.startup import (
     Damage,
@@ -22,14 +22,14 @@ PART, BASE, STRAY = "dump.rdb.journal.rdb", "dump.rdb.journal.base.rdb", "dump.r
 EARLIER, SAVED, LATER = (Position("aaaaaaaa", offset) for offset in (1, 2, 3))
 OTHER = Position("bbbbbbbb", 1)
 
-LABEL = Label("A", SAVED, Head(is_rdb=True))
+METADATA = SnapshotMetadata("A", SAVED, Head(is_rdb=True))
 BLANK = JournalFacts({PART: {}})
 WRITES = JournalFacts({PART: {}}, LATER, has_writes=True)
 REWRITTEN = WRITES._replace(heads={BASE: {}, PART: {}})
 WITH_AOF = {"has_aof": True, "aof_end": "off 10"}
 
 
-def folder(journal=None, snapshot=LABEL, **facts):
+def folder(journal=None, snapshot=METADATA, **facts):
     return Folder(snapshot=snapshot, journal=journal or JournalFacts(), **facts)
 
 
@@ -61,12 +61,12 @@ TABLE = {
         appends(SNAPSHOT, JOURNAL, chain=(PART,), delete=(STRAY,)),
     ),
     "a crash of release 2.0.0 before its first save": (
-        folder(WRITES, Label()),
+        folder(WRITES, SnapshotMetadata()),
         "",
         Plan(load=(JOURNAL,), chain=(PART,), journal=Next.SAVE),
     ),
     "a deleted snapshot": (
-        folder(JournalFacts(strays=(PART,), strays_position=LATER), Label()),
+        folder(JournalFacts(strays=(PART,), strays_position=LATER), SnapshotMetadata()),
         "",
         Plan(keep=(PART,), journal=Next.SAVE),
     ),
@@ -149,7 +149,7 @@ TABLE = {
         ends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True, stopped_aof="off 10"),
     ),
     "an AOF that has grown since it was switched off": (
-        folder(snapshot=LABEL._replace(head=Head({AOF_END: "off 5"})), **WITH_AOF),
+        folder(snapshot=METADATA._replace(head=Head({AOF_END: "off 5"})), **WITH_AOF),
         "appendonly=yes",
         Plan(load=(AOF,)),
     ),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.persistence.aof import commands as aof_commands
 from pyredis.persistence.aof.position import annotation
-from pyredis.persistence.labels import POSITION
+from pyredis.persistence.metadata import POSITION
 from pyredis.persistence.position import UNWRITTEN, Position
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES
 

@@ -20,7 +20,7 @@ from pyredis.config.config import encode
 from pyredis.persistence.aof import manifest
 from pyredis.persistence.aof.loading import AofError
 from pyredis.persistence.aof.manifest import Manifest, ManifestError, ManifestSyncError
-from pyredis.persistence.labels import position_of
+from pyredis.persistence.metadata import position_of
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Final
 
 from pyredis.persistence.journal import files
 from pyredis.persistence.kept import remove_all
-from pyredis.persistence.labels import NAME
+from pyredis.persistence.metadata import NAME
 from pyredis.persistence.space import DiskSpace
 from pyredis.persistence.store import StoreError, store, write_temporary
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from pyredis.persistence.journal import files
 from pyredis.persistence.kept import remove_all
-from pyredis.persistence.labels import as_annotations, label_of, position_of
+from pyredis.persistence.metadata import as_annotations, metadata_of, position_of
 from pyredis.persistence.position import UNWRITTEN
 
 if TYPE_CHECKING:
@@ -129,7 +129,7 @@ class Chain:
         if len(names) < 2 or self.parts.get(state_id) != names[-1]:
             return
         has_writes = self._feed.buffer or position_of(disk, names[-1:]) != UNWRITTEN
-        if not (has_writes or label_of(*self.snapshot).name == state_id):
+        if not (has_writes or metadata_of(*self.snapshot).name == state_id):
             del self.parts[state_id]
             self._feed.switch(disk.append(names[-2]))
             self.delete_all_but(self._owned - {names[-1]})

@@ -20,7 +20,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from pyredis.persistence.labels import NAME, chunks_of, position_of, read_head
+from pyredis.persistence.metadata import NAME, chunks_of, position_of, read_head
 from pyredis.persistence.position import UNWRITTEN
 
 if TYPE_CHECKING:

@@ -31,7 +31,7 @@ from pyredis.persistence.journal import files, stamp
 from pyredis.persistence.journal.base import Base
 from pyredis.persistence.journal.chain import Chain
 from pyredis.persistence.journal.feed import JournalFeed
-from pyredis.persistence.labels import ABSENT, label_of
+from pyredis.persistence.metadata import ABSENT, metadata_of
 from pyredis.persistence.store import StoreError
 from pyredis.protocol.resp import encode_command
 
@@ -315,7 +315,7 @@ class Journal:
                 return
             if found.modified_ns == self._stamp.modified_ns:
                 self._protect(found)  # A new owner or a hard link must not look like a restore.
-            elif (state_id := label_of(*chain.snapshot).name) in list(chain.parts)[1:]:
+            elif (state_id := metadata_of(*chain.snapshot).name) in list(chain.parts)[1:]:
                 self.on_save_end(state_id, ok=True)  # A save was cancelled after it had finished.
             else:
                 self.pause("somebody has replaced the snapshot")
@@ -409,7 +409,7 @@ class Journal:
             return self._stamp
         elif self.state is not State.PAUSED:
             with self._handling_disk_errors():
-                return stamp.take(self._chain.snapshot, label_of(*self._chain.snapshot).name)
+                return stamp.take(self._chain.snapshot, metadata_of(*self._chain.snapshot).name)
         return None
 
     def _new_base(self, snapshot_stamp: stamp.Stamp, state_id: str) -> Base:

@@ -17,7 +17,7 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from pyredis.persistence.journal.files import AFTER, stamp_name
-from pyredis.persistence.labels import as_annotations, read_head
+from pyredis.persistence.metadata import as_annotations, read_head
 
 if TYPE_CHECKING:
     from pyredis.persistence.saver import RdbFile

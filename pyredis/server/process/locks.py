@@ -21,7 +21,7 @@ from pyredis.base.system.files import FileLock, followed
 from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.config import ConfigError
 from pyredis.persistence.claims import Claims
-from pyredis.persistence.labels import chunks_of
+from pyredis.persistence.metadata import chunks_of
 from pyredis.server.process.disk import Directory
 
 if TYPE_CHECKING:

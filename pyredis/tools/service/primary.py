@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from pyredis.base.quorum import majority
 from pyredis.persistence.aof.manifest import SUFFIX, decode
-from pyredis.persistence.labels import is_snapshot_name, position_of
+from pyredis.persistence.metadata import is_snapshot_name, position_of
 from pyredis.persistence.position import UNWRITTEN, Position, parse
 from pyredis.protocol.client.blocking import Client, ClientError, ResponseError
 from pyredis.protocol.client.info import parse_pairs

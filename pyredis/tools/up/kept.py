@@ -19,7 +19,7 @@ from pyredis.base.system.text import as_bytes, files_in, is_hidden, read_text
 from pyredis.config.config import Config
 from pyredis.local import NodeSpec
 from pyredis.persistence.kept import FOLDER as KEPT_FOLDER
-from pyredis.persistence.labels import is_snapshot_name
+from pyredis.persistence.metadata import is_snapshot_name
 from pyredis.tools.console import ToolError, chunks, reason
 from pyredis.tools.up.directives import Directive, read_file
 from pyredis.tools.up.layout import Layout

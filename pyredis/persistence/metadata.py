@@ -42,7 +42,7 @@ class Head(NamedTuple):
     is_blank: bool = False  # The file is a complete RDB file without data.
 
 
-class Label(NamedTuple):
+class SnapshotMetadata(NamedTuple):
     """The identity of a snapshot. The default stands for a missing file."""
 
     name: str = ABSENT
@@ -88,21 +88,23 @@ def position_in(fields: Mapping[str, str]) -> Position | None:
     return parse(fields.get(POSITION, of_redis))
 
 
-def label_of(disk: Disk, name: str) -> Label:
-    """Return a snapshot's label. Raises OSError.
+def metadata_of(disk: Disk, name: str) -> SnapshotMetadata:
+    """Return a snapshot's metadata. Raises OSError.
 
     If the file states no ID or no position, a hash of its content stands in for them.
     """
     try:
         head = read_head(disk, name)
     except FileNotFoundError:
-        return Label()
+        return SnapshotMetadata()
     if not (identity := head.fields.get(NAME)):
         digest = load("hashlib").sha1(usedforsecurity=False)
         for chunk in chunks_of(disk, name):
             digest.update(chunk)
         identity = digest.hexdigest()
-    return Label(identity, position_in(head.fields) or Position(identity[:ID_CHARS]), head)
+    return SnapshotMetadata(
+        identity, position_in(head.fields) or Position(identity[:ID_CHARS]), head
+    )
 
 
 def position_of(disk: Disk, names: Sequence[str]) -> Position | None:
