@@ -358,7 +358,7 @@ class _Rewriter:
 
     def __init__(self, lines: Sequence[str], known: frozenset[str], *, sentinel: bool) -> None:
         self._lines: list[str] = []
-        self._claims: dict[str, list[int]] = {}
+        self._line_numbers: dict[str, list[int]] = {}
         self._signed = False
         for line in (line.strip(_BLANKS) for line in lines):
             if not line or line.startswith("#"):
@@ -369,7 +369,7 @@ class _Rewriter:
             if option is None or not (option in known or sentinel):
                 self._lines.append(f"# ??? {line}")
                 continue
-            self._claims.setdefault(option, []).append(len(self._lines))
+            self._line_numbers.setdefault(option, []).append(len(self._lines))
             self._lines.append(line)
 
     @staticmethod
@@ -395,12 +395,12 @@ class _Rewriter:
         """Replace all `sentinel ...` lines with `lines`, a sequence of (option, text)."""
         for option, line in lines:
             self._put(option, line, needed=True)
-        for option in [option for option in self._claims if option.startswith("sentinel ")]:
+        for option in [option for option in self._line_numbers if option.startswith("sentinel ")]:
             self._clear(option)
 
     def keep(self, option: str) -> None:
         """Leave the lines of a directive unchanged in the rewritten file."""
-        self._claims.pop(option, None)
+        self._line_numbers.pop(option, None)
 
     def override(self, option: str, lines: Sequence[str]) -> None:
         """Move a directive to the end of the file, so that it overrides any included file."""
@@ -413,13 +413,13 @@ class _Rewriter:
 
         The other included directives are written from the current configuration by later calls.
         """
-        for place in self._claims.pop("include", ()):
+        for place in self._line_numbers.pop("include", ()):
             self._lines[place] = f"# Changed, see below: {self._lines[place]}"
         for words in included.renamed_commands:
             self._put("", " ".join(["rename-command", *map(quoted, words)]), needed=True)
 
     def _put(self, option: str, line: str, *, needed: bool) -> None:
-        if places := self._claims.get(option):
+        if places := self._line_numbers.get(option):
             self._lines[places.pop(0)] = line
         elif needed:
             if not self._signed:
@@ -428,7 +428,7 @@ class _Rewriter:
             self._lines.append(line)
 
     def _clear(self, option: str) -> None:
-        for place in self._claims.pop(option, ()):
+        for place in self._line_numbers.pop(option, ()):
             self._lines[place] = ""
 
     def text(self) -> str:

@@ -63,7 +63,7 @@ def reload_aof(node: DataNode) -> None:
         raise Error(_NO_DISK)
     if engine.ks.unit.depth:
         raise Error("ERR DEBUG LOADAOF cannot be part of a transaction")
-    if refusal := saver.claims.take_aof():  # Loading may truncate the AOF.
+    if refusal := saver.locks.lock_aof():  # Loading may truncate the AOF.
         raise Error(f"ERR {refusal}")
     with engine.replacing_data():
         _replay_aof(node, folder)

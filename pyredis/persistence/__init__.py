@@ -25,7 +25,7 @@ Begin with the path of a snapshot, and then read the path of a start:
     startup.py     the plan of a start, as a pure function
     inspection.py  the facts from which that plan is made
     loader.py      carrying out the plan, and installing the loaded data
-    claims.py      which files this server may write
+    locks.py       which files this server may write
 
 Redis has nothing like the following files. They hold the journal, and keep a copy of data that is
 about to be overwritten:

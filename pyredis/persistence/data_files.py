@@ -153,7 +153,7 @@ class DataFiles:
         saver.kept.clear()
         # A server without save points writes no snapshot now, and has ignored any journal.
         is_ignored = self._plan is not None and config.protect_files and not config.save
-        if is_ignored and self.journal.foreign_files() and not saver.claims.is_snapshot_foreign():
+        if is_ignored and self.journal.foreign_files() and not saver.locks.is_snapshot_foreign():
             with contextlib.suppress(OSError):
                 stamp.invalidate(saver.place())
 

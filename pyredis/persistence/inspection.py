@@ -22,7 +22,7 @@ def inspect_folder(saver: Saver, aof: AofFiles) -> Folder:
     return Folder(
         snapshot=metadata,
         snapshot_error=snapshot_error,
-        is_snapshot_locked=config.appendonly and saver.claims.is_snapshot_foreign(),
+        is_snapshot_locked=config.appendonly and saver.locks.is_snapshot_foreign(),
         journal=_inspect_journal(snapshot, metadata),
         has_aof=has_aof,
         aof_end=aof.end(),

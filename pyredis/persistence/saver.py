@@ -25,9 +25,9 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from pyredis.base.interfaces.system import ChildEnd, Disk, Input, Report
 from pyredis.engine.gates import GateOrder, rdb_save_failed
-from pyredis.persistence.claims import Claims
 from pyredis.persistence.delays import key_delay_us
 from pyredis.persistence.kept import Kept
+from pyredis.persistence.locks import Locks
 from pyredis.persistence.metadata import POSITION
 from pyredis.persistence.rdb.writer import AccessData, Options, write
 from pyredis.persistence.snapshot import Snapshot
@@ -106,7 +106,7 @@ class Saver:
         self.indexes = indexes
         self._used_bytes = used_bytes
         self.disk: Disk | None = None
-        self.claims = Claims()
+        self.locks = Locks()
         self.kept = Kept(engine, lambda: self.disk)
         self.space = DiskSpace(engine.log)
         self.position: Callable[[], Position | None] = lambda: None  # None if positions are off
@@ -186,7 +186,7 @@ class Saver:
         if self.in_progress:
             raise Error(_IN_PROGRESS)
         self._need_disk()
-        self._need_claim()
+        self._require_lock()
         self.saves += 1
         if not self.write_file():
             raise Error("ERR")
@@ -197,7 +197,7 @@ class Saver:
         On failure, log the reason and return False.
         """
         self.supersede_background_save()
-        if not self._claim():
+        if not self._try_lock():
             return False
         self.child.stop_spare()
         file = self.place()
@@ -225,7 +225,7 @@ class Saver:
         if self.in_progress:
             raise Error(_IN_PROGRESS)
         self._need_disk()
-        self._need_claim()
+        self._require_lock()
         other = self.child.purpose
         if in_transaction or (other and may_wait):
             # Never fork inside a transaction: the snapshot would contain only part of it.
@@ -255,8 +255,8 @@ class Saver:
             return False
         self.saves += 1
         self._tried_ms = engine.monotonic_ms
-        # A file that is made only for a replica is no data to keep, so it needs no lasting claim.
-        if self.claims.is_snapshot_foreign() and not self._claim():
+        # A file that is made only for a replica is no data to keep, so it needs no lasting lock.
+        if self.locks.is_snapshot_foreign() and not self._try_lock():
             self._set_status(ok=False)
             return False
         self.child.stop_spare()
@@ -360,13 +360,13 @@ class Saver:
             raise Error(_NO_DISK)
         return self.disk
 
-    def _need_claim(self) -> None:
-        if refusal := self.claims.take_snapshot():
+    def _require_lock(self) -> None:
+        if refusal := self.locks.lock_snapshot():
             raise Error(f"ERR {refusal}")
 
-    def _claim(self) -> bool:
-        """Claim the RDB file, or log why not and return False."""
-        if refusal := self.claims.take_snapshot():
+    def _try_lock(self) -> bool:
+        """Lock the RDB file, or log why not and return False."""
+        if refusal := self.locks.lock_snapshot():
             self.engine.log("warning", refusal)
         return not refusal
 

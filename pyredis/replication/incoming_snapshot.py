@@ -199,7 +199,7 @@ class IncomingSnapshot:
         """Rename the verified temporary file to the RDB file. Raises IncomingSnapshotError."""
         disk, name = self._disk, self._saver.place().name
         assert disk is not None
-        if self._saver.claims.is_snapshot_foreign():
+        if self._saver.locks.is_snapshot_foreign():
             return  # This server has no save points, and shares its folder.
         self._saver.child.stop_spare()
         self._loader.files.before_sync(RdbFile(disk, name), self.position)

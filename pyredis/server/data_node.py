@@ -25,7 +25,7 @@ class DataServer(Program):
     ) -> None:
         self._locks = DataLocks(config)
         super().__init__(config, path, log, supervisor, home)
-        self.node.saver.claims = self._locks
+        self.node.saver.locks = self._locks
         # A client may start the next server as soon as it sees its connection close.
         self.engine.jobs.on_exit.append(self._locks.finish)
 

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from pyredis.persistence.claims import Claims
 from pyredis.persistence.loading import LoadError
+from pyredis.persistence.locks import Locks
 from pyredis.server.inmemory.disk import PowerCut
 from pyredis.server.process.disk import Directory
 from tests.persistence.journaled import (
@@ -264,7 +264,7 @@ def test_a_first_aof_begins_with_the_journal_even_without_save_points():
 
 def test_a_server_without_save_points_leaves_the_journal_of_a_running_one(monkeypatch):
     server = saved_and_changed()
-    monkeypatch.setattr(Claims, "is_snapshot_foreign", lambda self: True)
+    monkeypatch.setattr(Locks, "is_snapshot_foreign", lambda self: True)
     assert start(server, appendonly="yes", save="")("GET", "a") == b"saved"
     assert JOURNAL in server.disk.files()
 

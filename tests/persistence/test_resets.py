@@ -8,9 +8,9 @@ import subprocess
 import pytest
 
 from pyredis.engine.limits import SHORTAGE
-from pyredis.persistence.claims import Claims
 from pyredis.persistence.journal.journal import CHECK_INTERVAL_MS
 from pyredis.persistence.loading import LoadError
+from pyredis.persistence.locks import Locks
 from pyredis.protocol.resp import Error
 from pyredis.server.inmemory.disk import SimDisk
 from pyredis.server.process.disk import Directory
@@ -164,7 +164,7 @@ def test_flushall_leaves_the_copies_of_a_server_that_shares_the_folder():
 def test_a_cache_that_is_flushed_ends_the_journal_unless_its_server_is_running(
     monkeypatch, is_running, value
 ):
-    monkeypatch.setattr(Claims, "is_snapshot_foreign", lambda claims: is_running)
+    monkeypatch.setattr(Locks, "is_snapshot_foreign", lambda locks: is_running)
     server = start(saved_and_changed(), save="")
     server("FLUSHALL")
     assert start(server)("GET", "a") == value

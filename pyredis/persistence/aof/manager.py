@@ -115,11 +115,11 @@ class AofManager:
         return self.feed.progress.synced_offset if self.on else None
 
     def take_files(self) -> None:
-        """Claim the AOF for a rewrite. Keep any on disk whose data this server has not had.
+        """Lock the AOF for a rewrite. Keep any on disk whose data this server has not had.
 
         Raises AofError.
         """
-        if refusal := self.saver.claims.take_aof():
+        if refusal := self.saver.locks.lock_aof():
             raise AofError(refusal)
         position = self.saver.position()
         if position is not None and not self.on:

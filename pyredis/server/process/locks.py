@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Final
 from pyredis.base.system.files import FileLock, followed
 from pyredis.base.system.replacing import PRIVATE, replace_file
 from pyredis.config.config import ConfigError
-from pyredis.persistence.claims import Claims
+from pyredis.persistence.locks import Locks
 from pyredis.persistence.metadata import chunks_of
 from pyredis.server.process.disk import Directory
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 _ENDING: Final = ".lock.rdb"
 
 
-class DataLocks(Claims):
+class DataLocks(Locks):
     """The locks of one server process."""
 
     def __init__(self, config: Config) -> None:
@@ -72,7 +72,7 @@ class DataLocks(Claims):
         if self._has_chosen(own) or (saves and self._is_of_neighbor(self._snapshot_lock)):
             config.dbfilename = own
             self._note_choice(own, shared, log)
-            if self._exists(shared) and not self._exists(own) and not self.take_snapshot():
+            if self._exists(shared) and not self._exists(own) and not self.lock_snapshot():
                 self._copy(shared, own)  # The server begins with the data that Redis would load.
         shared = config.appenddirname
         own = f"{shared}-{self._port}"
@@ -121,9 +121,9 @@ class DataLocks(Claims):
         config = self._config
         for path in [path for path in self._held if not os.path.exists(path)]:
             self._held.pop(path).close()  # A lock on a deleted file keeps nobody out.
-        refusal = self.take_snapshot() if config.save else ""
+        refusal = self.lock_snapshot() if config.save else ""
         if config.appendonly:
-            refusal = refusal or self.take_aof()
+            refusal = refusal or self.lock_aof()
         if refusal:
             raise ConfigError(refusal)
         for path in self._held.keys() - {self._snapshot_lock, self._aof_lock}:
@@ -141,13 +141,13 @@ class DataLocks(Claims):
         while self._held:
             self._held.popitem()[1].close()
 
-    def take_snapshot(self) -> str:
+    def lock_snapshot(self) -> str:
         """Lock the RDB file. Return why this server must not write it, or ""."""
         if not self._config.dbfilename or self._take(self._snapshot_lock):
             return ""
         return self._refusal(self._config.dbfilename, "dbfilename")
 
-    def take_aof(self) -> str:
+    def lock_aof(self) -> str:
         """Lock the AOF. Return why this server must not write it, or ""."""
         if self._take(self._aof_lock):
             return ""
