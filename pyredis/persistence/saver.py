@@ -199,7 +199,7 @@ class Saver:
         self.supersede_background_save()
         if not self._try_lock():
             return False
-        self.child.stop_spare()
+        self.child.stop_preemptible()
         file = self.place()
         fields = self.before_save(file)
         is_saved = self._store(file, fields, self.engine.host.process_id, lambda keys: None)
@@ -259,7 +259,7 @@ class Saver:
         if self.locks.is_snapshot_foreign() and not self._try_lock():
             self._set_status(ok=False)
             return False
-        self.child.stop_spare()
+        self.child.stop_preemptible()
         file = self.place()
         fields = self.before_save(file)
 

@@ -201,7 +201,7 @@ class IncomingSnapshot:
         assert disk is not None
         if self._saver.locks.is_snapshot_foreign():
             return  # This server has no save points, and shares its folder.
-        self._saver.child.stop_spare()
+        self._saver.child.stop_preemptible()
         self._loader.files.before_sync(RdbFile(disk, name), self.position)
         try:
             disk.rename(self._name, name)

@@ -53,7 +53,7 @@ class Base:
                 on_end("" if end.succeeded else "its rewrite has failed")
 
         try:
-            child_id = saver.child.start_spare(CHILD_TITLE, job, on_child_end)
+            child_id = saver.child.start_preemptible(CHILD_TITLE, job, on_child_end)
         except OSError as error:
             on_end(f"its rewrite cannot start: {error.strerror}")
 

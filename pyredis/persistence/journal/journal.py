@@ -104,7 +104,7 @@ class Journal:
 
     def _stop(self, state: State) -> None:
         """Stop appending, and enter ``state``. The files stay, as an earlier state of the data."""
-        self._saver.child.stop_spare()
+        self._saver.child.stop_preemptible()
         self._chain.close()
         self._subscribe(wanted=False)
         self._enter(State.OFF if self.state is State.OFF else state)
@@ -300,7 +300,11 @@ class Journal:
 
         That person may want to reset or restore the data, and a save would undo that.
         """
-        if self.state is not State.WRITING or self._saver.running or self._saver.child.has_spare:
+        if (
+            self.state is not State.WRITING
+            or self._saver.running
+            or self._saver.child.has_preemptible
+        ):
             return  # A child process renames files, and on a full disk it deletes some.
         self._follow_folder()
         with self._handling_disk_errors():
@@ -364,7 +368,7 @@ class Journal:
 
     def is_rewrite_due(self) -> bool:
         """Return whether the journal lacks writes, or has grown past the AOF's rewrite limit."""
-        if self.state in (State.OFF, State.PAUSED) or self._saver.child.has_spare:
+        if self.state in (State.OFF, State.PAUSED) or self._saver.child.has_preemptible:
             return False
         growth = growth_past_limit(self._engine.config, self._chain.size, self._chain.base_bytes)
         return self.state is not State.WRITING or growth is not None

@@ -63,8 +63,8 @@ class Snapshots:
         self.sending: dict[str, Outgoing] = {}  # by peer
         self._needed_after: dict[str, int] = {}  # by peer: the index after which it needs entries
 
-    def trim_tail(self, followers: Iterable[str], spare_bytes: int, threshold_bytes: int) -> None:
-        """Drop the tail, except for the last ``spare_bytes`` and for what ``followers`` need.
+    def trim_tail(self, followers: Iterable[str], tail_bytes: int, threshold_bytes: int) -> None:
+        """Drop the tail, except for the last ``tail_bytes`` and for what ``followers`` need.
 
         ``threshold_bytes`` is the size of the log at which a snapshot is taken. A transfer begins
         at most that far behind. If it is faster than the writes, they add less than that again.
@@ -73,7 +73,7 @@ class Snapshots:
         newer_bytes = log.bytes_after(log.snapshot_index)
         limit_bytes = max(2 * threshold_bytes, NEEDED_MIN_BYTES)
         limit_index = log.index_before_last(newer_bytes + limit_bytes)
-        index = log.index_before_last(newer_bytes + spare_bytes)
+        index = log.index_before_last(newer_bytes + tail_bytes)
         for peer in followers:
             needed_after = self._needed_after.get(peer, index)
             if limit_index <= needed_after < index:

@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 
 _PAUSE: Final = "raft"
 _FOREVER_MS: Final = 1 << 62
-_SPARE_TAIL_DIVISOR: Final = 8  # Each member keeps a tail of raft-log-max-size, divided by this.
+_TAIL_DIVISOR: Final = 8  # Each member keeps a tail of raft-log-max-size, divided by this.
 _LOG_LEVELS: Final[dict[type[net.Decision], LogLevel]] = {
     actions.EntriesRefused: "verbose",
     actions.PreVoteRefused: "verbose",
@@ -246,7 +246,7 @@ class Service(StateMachineComponent):
     def _trim_tail(self) -> None:
         self.machine.snapshots.trim_tail(
             self.machine.live_followers(),
-            spare_bytes=self.engine.config.raft_log_max_size // _SPARE_TAIL_DIVISOR,
+            tail_bytes=self.engine.config.raft_log_max_size // _TAIL_DIVISOR,
             threshold_bytes=self.dataset.snapshot_threshold_bytes,
         )
 
