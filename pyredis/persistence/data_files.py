@@ -1,8 +1,8 @@
 """The snapshot, the journal and the AOF together: what happens to the others when one changes.
 
 Before a save or a full sync replaces the snapshot, the old one is kept, unless the new data
-contains it, and the journal begins a part. Afterwards the journal drops what the new snapshot has
-made needless.
+contains it, and the journal begins a segment. Afterwards the journal drops what the new snapshot
+has made needless.
 """
 
 import contextlib
@@ -179,7 +179,7 @@ class DataFiles:
 
     def _on_aof_change(self) -> None:
         if self.journal.state is State.WRITING and self._aof.off and self._aof.stopped_at:
-            self.journal.begin_part(self.journal.new_name())  # It notes where the AOF has ended.
+            self.journal.begin_segment(self.journal.new_name())  # It notes where the AOF has ended.
         self._changed()
 
     # Saves
@@ -192,7 +192,7 @@ class DataFiles:
         old = self._keep_old_files(file, position)
         name = self.journal.new_name()
         self._set_snapshots(old.name, name)
-        self.journal.begin_part(name)
+        self.journal.begin_segment(name)
         return {NAME: name} | self._aof_end()
 
     def _after_save(self, fields: dict[str, str], ok: bool) -> None:

@@ -192,7 +192,7 @@ def test_a_crash_at_any_disk_operation_loses_no_acknowledged_write(seed):
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_power_cut_brings_back_no_part_that_continues_an_older_snapshot(seed):
+def test_a_power_cut_brings_back_no_segment_that_continues_an_older_snapshot(seed):
     server = saved_and_changed()
     backup = server.disk.files()["dump.rdb"]
     server("SAVE")

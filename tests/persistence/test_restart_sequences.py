@@ -99,7 +99,7 @@ def test_a_sequence_that_once_failed(seed: int, text: str) -> None:
 
 SHOWN_BY = {
     "late-journal": "start a; write; write; kill a; start a",
-    "one-part": f"{SAVED}crash a; save a; start a",
+    "one-segment": f"{SAVED}crash a; save a; start a",
     "any-copy": f"{SAVED}backup a; kill a; restore a snapshot cp-a; start a",
     "touchy-stamp": f"{SAVED}kill a; chown a; start a",
     "journal-not-kept": f"{SAVED}kill a; remove a snapshot; start a",

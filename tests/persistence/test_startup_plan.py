@@ -18,14 +18,14 @@ from pyredis.persistence.startup import (
 )
 
 SNAPSHOT, JOURNAL, AOF = Source
-PART, BASE, STRAY = "dump.rdb.journal.rdb", "dump.rdb.journal.base.rdb", "dump.rdb.journal.2.rdb"
+SEGMENT, BASE, STRAY = "dump.rdb.journal.rdb", "dump.rdb.journal.base.rdb", "dump.rdb.journal.2.rdb"
 EARLIER, SAVED, LATER = (Position("aaaaaaaa", offset) for offset in (1, 2, 3))
 OTHER = Position("bbbbbbbb", 1)
 
 METADATA = SnapshotMetadata("A", SAVED, Head(is_rdb=True))
-BLANK = JournalFacts({PART: {}})
-WRITES = JournalFacts({PART: {}}, LATER, has_writes=True)
-REWRITTEN = WRITES._replace(heads={BASE: {}, PART: {}})
+BLANK = JournalFacts({SEGMENT: {}})
+WRITES = JournalFacts({SEGMENT: {}}, LATER, has_writes=True)
+REWRITTEN = WRITES._replace(heads={BASE: {}, SEGMENT: {}})
 WITH_AOF = {"has_aof": True, "aof_end": "off 10"}
 
 
@@ -52,58 +52,58 @@ TABLE = {
     "a new folder, as in Redis": (Folder(), "journal=no", ends()),
     "a new cache": (Folder(), "save=", Plan()),
     "an orderly stop": (folder(), "", appends(SNAPSHOT)),
-    "a crash without writes": (folder(BLANK), "", appends(SNAPSHOT, chain=(PART,))),
-    "a crash": (folder(WRITES), "", appends(SNAPSHOT, JOURNAL, chain=(PART,))),
-    "a crash after a rewrite": (folder(REWRITTEN), "", appends(JOURNAL, chain=(BASE, PART))),
+    "a crash without writes": (folder(BLANK), "", appends(SNAPSHOT, chain=(SEGMENT,))),
+    "a crash": (folder(WRITES), "", appends(SNAPSHOT, JOURNAL, chain=(SEGMENT,))),
+    "a crash after a rewrite": (folder(REWRITTEN), "", appends(JOURNAL, chain=(BASE, SEGMENT))),
     "a crash after a save, before its old part is deleted": (
         folder(WRITES._replace(strays=(STRAY,), strays_position=EARLIER)),
         "",
-        appends(SNAPSHOT, JOURNAL, chain=(PART,), delete=(STRAY,)),
+        appends(SNAPSHOT, JOURNAL, chain=(SEGMENT,), delete=(STRAY,)),
     ),
     "a crash of release 2.0.0 before its first save": (
         folder(WRITES, SnapshotMetadata()),
         "",
-        Plan(load=(JOURNAL,), chain=(PART,), journal=Next.SAVE),
+        Plan(load=(JOURNAL,), chain=(SEGMENT,), journal=Next.SAVE),
     ),
     "a deleted snapshot": (
-        folder(JournalFacts(strays=(PART,), strays_position=LATER), SnapshotMetadata()),
+        folder(JournalFacts(strays=(SEGMENT,), strays_position=LATER), SnapshotMetadata()),
         "",
-        Plan(keep=(PART,), journal=Next.SAVE),
+        Plan(keep=(SEGMENT,), journal=Next.SAVE),
     ),
     "another snapshot": (
-        folder(JournalFacts(strays=(PART,), strays_position=OTHER)),
+        folder(JournalFacts(strays=(SEGMENT,), strays_position=OTHER)),
         "",
-        appends(SNAPSHOT, keep=(PART,)),
+        appends(SNAPSHOT, keep=(SEGMENT,)),
     ),
     "writes of an unknown position": (
-        folder(JournalFacts(strays=(PART,), strays_position=None)),
+        folder(JournalFacts(strays=(SEGMENT,), strays_position=None)),
         "",
-        appends(SNAPSHOT, keep=(PART,)),
+        appends(SNAPSHOT, keep=(SEGMENT,)),
     ),
     "the same snapshot, restored": (
         folder(REWRITTEN._replace(is_stamp_valid=False)),
         "",
-        appends(SNAPSHOT, keep=(BASE, PART)),
+        appends(SNAPSHOT, keep=(BASE, SEGMENT)),
     ),
     "the same snapshot, restored without later writes": (
         folder(BLANK._replace(is_stamp_valid=False)),
         "",
-        appends(SNAPSHOT, delete=(PART,)),
+        appends(SNAPSHOT, delete=(SEGMENT,)),
     ),
     "a torn journal": (
         folder(WRITES._replace(damage=Damage.TAIL)),
         "",
-        Plan(load=(SNAPSHOT, JOURNAL), chain=(PART,), keep=(PART,), journal=Next.REWRITE),
+        Plan(load=(SNAPSHOT, JOURNAL), chain=(SEGMENT,), keep=(SEGMENT,), journal=Next.REWRITE),
     ),
     "a damaged base": (
         folder(REWRITTEN._replace(damage=Damage.BASE)),
         "",
-        appends(SNAPSHOT, keep=(BASE, PART)),
+        appends(SNAPSHOT, keep=(BASE, SEGMENT)),
     ),
     "a journal that is switched off": (
         folder(WRITES),
         "journal=no",
-        ends(SNAPSHOT, JOURNAL, chain=(PART,), keep=(PART,)),
+        ends(SNAPSHOT, JOURNAL, chain=(SEGMENT,), keep=(SEGMENT,)),
     ),
     "a journal beside a cache": (folder(WRITES), "save=", Plan(load=(SNAPSHOT,))),
     "an unreadable journal": (folder(JournalFacts(error="denied")), "", Plan("denied")),
@@ -131,7 +131,7 @@ TABLE = {
     "a first AOF": (
         folder(WRITES),
         "appendonly=yes save=",
-        ends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True),
+        ends(SNAPSHOT, JOURNAL, chain=(SEGMENT,), begins_aof=True),
     ),
     "a first AOF beside a running server": (
         folder(WRITES, is_snapshot_locked=True),
@@ -144,9 +144,9 @@ TABLE = {
         Plan(load=(AOF,)),
     ),
     "an AOF that was switched off": (
-        folder(WRITES._replace(heads={PART: {AOF_END: "off 10"}}), **WITH_AOF),
+        folder(WRITES._replace(heads={SEGMENT: {AOF_END: "off 10"}}), **WITH_AOF),
         "appendonly=yes",
-        ends(SNAPSHOT, JOURNAL, chain=(PART,), begins_aof=True, stopped_aof="off 10"),
+        ends(SNAPSHOT, JOURNAL, chain=(SEGMENT,), begins_aof=True, stopped_aof="off 10"),
     ),
     "an AOF that has grown since it was switched off": (
         folder(snapshot=METADATA._replace(head=Head({AOF_END: "off 5"})), **WITH_AOF),

@@ -1,4 +1,4 @@
-"""Writing a journal's base: an RDB file with all the data, which replaces the earlier parts."""
+"""Writing a journal's base: an RDB file with all the data, which replaces the earlier segments."""
 
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
@@ -31,7 +31,7 @@ class Base:
         self._fields = {files.AFTER: after, NAME: state_id, **notes}
 
     def write_in_background(self, on_end: Callable[[str], None]) -> None:
-        """Write the base in a child process. The chain must have begun the part that follows it.
+        """Write the base in a child process. The chain must have begun the segment that follows it.
 
         ``on_end`` gets the reason of a failure, or "". It is not called if the child is stopped.
         """
@@ -58,10 +58,10 @@ class Base:
             on_end(f"its rewrite cannot start: {error.strerror}")
 
     def write_now(self) -> None:
-        """Write the base, and then begin the part that follows it. Raises OSError or StoreError.
+        """Write the base, and then begin the segment that follows it. Raises OSError or StoreError.
 
-        This order works on a full disk, where a new part would not fit beside the old parts. The
-        old parts are deleted for space only if the base then fits.
+        This order works on a full disk, where a new segment would not fit beside the old segments.
+        The old segments are deleted for space only if the base then fits.
         """
         engine = self._saver.engine
         chain, disk = self._chain, self._disk
@@ -70,8 +70,8 @@ class Base:
         chunks = self._saver.chunks(lambda keys: None, fields=self._fields)
         try:
             write_temporary(disk, temporary, chunks, space=space)
-            chain.add_part(self._state_id, self._notes, space.write)
-            chain.sync()  # A base counts only with the part that names it.
+            chain.add_segment(self._state_id, self._notes, space.write)
+            chain.sync()  # A base counts only with the segment that names it.
             disk.rename(temporary, self._name)
         except OSError:
             remove_all(disk, [temporary])

@@ -20,16 +20,16 @@ if TYPE_CHECKING:
 
 
 class Chain:
-    """The base and the parts of one journal. Methods that write or measure can raise OSError."""
+    """The base and the segments of one journal. Methods that write or measure can raise OSError."""
 
     def __init__(self, snapshot: RdbFile, feed: AofFeed) -> None:
         self.snapshot = snapshot
         self._feed = feed
         self._owned: set[str] = set()
-        # This maps the ID of a state of the data to the part that has the writes after that state.
-        self.parts: dict[str, str] = {}
+        # This maps the ID of a state of the data to the segment with the writes after that state.
+        self.segments: dict[str, str] = {}
         self.base_bytes = 0  # the size of the base, or of the snapshot if there is no base
-        self._closed_bytes = 0  # ``base_bytes`` plus the sizes of all parts but the last
+        self._closed_bytes = 0  # ``base_bytes`` plus the sizes of all segments but the last
 
     @property
     def size(self) -> int:
@@ -41,7 +41,9 @@ class Chain:
         disk, name = self.snapshot
         bases = [base for base in self._owned if files.is_base(base) and disk.exists(base)]
         self.base_bytes = max(map(disk.size, bases or filter(disk.exists, [name])), default=0)
-        self._closed_bytes = self.base_bytes + sum(map(disk.size, list(self.parts.values())[:-1]))
+        self._closed_bytes = self.base_bytes + sum(
+            map(disk.size, list(self.segments.values())[:-1])
+        )
 
     def postpone_rewrite(self) -> None:
         """Let the journal grow as much again before the next rewrite."""
@@ -64,10 +66,10 @@ class Chain:
     def expendable(self) -> list[tuple[Disk, list[str]]]:
         """Return the files that may be deleted on a full disk.
 
-        The open part is not among them, because deleting an open file frees no space.
+        The open segment is not among them, because deleting an open file frees no space.
         """
-        open_part = next(reversed(self.parts.values()), "")
-        return [(self.snapshot.disk, [name for name in self.owned_files() if name != open_part])]
+        open_segment = next(reversed(self.segments.values()), "")
+        return [(self.snapshot.disk, [name for name in self.owned_files() if name != open_segment])]
 
     def follow(self, snapshot: RdbFile) -> bool:
         """Go on at the new path of a renamed folder; return False if the files are not there."""
@@ -78,7 +80,7 @@ class Chain:
 
     def is_in_place(self) -> bool:
         """Return whether nobody has deleted or replaced a file of the open chain."""
-        disk, last = self.snapshot.disk, next(reversed(self.parts.values()))
+        disk, last = self.snapshot.disk, next(reversed(self.segments.values()))
         names = (self.snapshot.name, *self._owned)
         return all(map(disk.exists, names)) and disk.size(last) == self._feed.progress.written_size
 
@@ -86,23 +88,23 @@ class Chain:
 
     def reopen(self, heads: files.Heads) -> None:
         """Append to the files that a start has loaded."""
-        parts = [name for name in heads if not files.is_base(name)]
-        self.parts = {heads[name][files.AFTER]: name for name in parts}
-        file = self.snapshot.disk.append(parts[-1])
+        segments = [name for name in heads if not files.is_base(name)]
+        self.segments = {heads[name][files.AFTER]: name for name in segments}
+        file = self.snapshot.disk.append(segments[-1])
         self._feed.switch(file)
         file.sync()  # The last process may have ended before its last fsync.
 
-    def add_part(
+    def add_segment(
         self,
         state_id: str,
         notes: Mapping[str, str],
         write: Callable[[Output, bytes], None] = lambda file, data: file.write(data),
     ) -> None:
-        """Append to a new part, for the writes after ``state_id``. ``notes`` are further fields."""
-        disk, name = self.snapshot.disk, files.next_part_name(self.snapshot)
+        """Append the writes after ``state_id`` to a new segment with these ``notes``."""
+        disk, name = self.snapshot.disk, files.next_segment_name(self.snapshot)
         fields = {files.AFTER: state_id, **notes}
-        if self.parts:
-            fields[files.PREVIOUS] = next(reversed(self.parts))
+        if self.segments:
+            fields[files.PREVIOUS] = next(reversed(self.segments))
         file = disk.create(name)
         try:
             disk.copy_access(self.snapshot.name, name)
@@ -115,42 +117,44 @@ class Chain:
             file.close()
             raise
         self._owned.add(name)
-        self.parts[state_id] = name
+        self.segments[state_id] = name
         self._feed.switch(file)
         self._feed.progress.synced_size = 0  # The next fsync covers the first lines.
 
     def sync(self) -> None:
-        """Make the last part durable."""
+        """Make the last segment durable."""
         self._feed.flush_and_sync()
 
-    def drop_part_if_unused(self, state_id: str) -> None:
-        """Undo ``add_part`` after a failed save, since such a save is repeated again and again."""
-        disk, names = self.snapshot.disk, list(self.parts.values())
-        if len(names) < 2 or self.parts.get(state_id) != names[-1]:
+    def drop_segment_if_unused(self, state_id: str) -> None:
+        """Undo ``add_segment`` after a failed save, since such a save is repeated indefinitely."""
+        disk, names = self.snapshot.disk, list(self.segments.values())
+        if len(names) < 2 or self.segments.get(state_id) != names[-1]:
             return
         has_writes = self._feed.buffer or position_of(disk, names[-1:]) != UNWRITTEN
         if not (has_writes or metadata_of(*self.snapshot).name == state_id):
-            del self.parts[state_id]
+            del self.segments[state_id]
             self._feed.switch(disk.append(names[-2]))
             self.delete_all_but(self._owned - {names[-1]})
             self.measure()
 
     def close(self) -> None:
         """Stop appending. The files stay, as an earlier state of the data."""
-        self.parts = {}
+        self.segments = {}
         self._feed.drop()
 
     # Deleting
 
     def cut_before(self, state_id: str, base: str = "") -> None:
-        """Delete the parts before ``state_id``, which is now in the snapshot or in ``base``."""
-        state_ids, disk = list(self.parts), self.snapshot.disk
-        self.parts = {later: self.parts[later] for later in state_ids[state_ids.index(state_id) :]}
-        self.delete_all_but({*self.parts.values(), base})
-        if not disk.exists(first := files.part_name(self.snapshot)):
-            disk.rename(self.parts[state_id], first)
-            self._owned ^= {self.parts[state_id], first}
-            self.parts[state_id] = first
+        """Delete the segments before ``state_id``, which is now in the snapshot or in ``base``."""
+        state_ids, disk = list(self.segments), self.snapshot.disk
+        self.segments = {
+            later: self.segments[later] for later in state_ids[state_ids.index(state_id) :]
+        }
+        self.delete_all_but({*self.segments.values(), base})
+        if not disk.exists(first := files.segment_name(self.snapshot)):
+            disk.rename(self.segments[state_id], first)
+            self._owned ^= {self.segments[state_id], first}
+            self.segments[state_id] = first
 
     def delete_all_but(self, needed: Container[str]) -> None:
         """Delete the owned files that are not ``needed``. This never raises.

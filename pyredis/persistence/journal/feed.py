@@ -1,4 +1,4 @@
-"""The writer that appends commands to the journal's last part."""
+"""The writer that appends commands to the journal's last segment."""
 
 import contextlib
 from collections.abc import Callable, Mapping

@@ -1,18 +1,18 @@
 """The names and the format of a journal's files, which lie beside the snapshot.
 
-A journal is a chain of *parts*. Each part names the state of the data at which it begins:
+A journal is a chain of *segments*. Each segment names the state of the data at which it begins:
 
     dump.rdb.journal.rdb      #after:A                 the writes since the snapshot A
     dump.rdb.journal.2.rdb    #after:B  #previous:A    the writes since the save of B began
 
-If that save does not finish, a start loads A and both parts; otherwise it loads B and the second
-part. So it never matters at which moment the process ends.
+If that save does not finish, a start loads A and both segments; otherwise it loads B and the second
+segment. So it never matters at which moment the process ends.
 
 A journal that has grown large is rewritten in the same way, except that the state B is saved as the
 journal's *base*, ``dump.rdb.journal.base.rdb``, whose AUX field ``after`` names A.
 
-The parts contain commands, but their names end in ``.rdb``. People ignore and delete Redis' data by
-that ending, and they mean these files too. Release 2.0.0 wrote the names without the ending.
+The segments contain commands, but their names end in ``.rdb``. People ignore and delete Redis' data
+by that ending, and they mean these files too. Release 2.0.0 wrote the names without the ending.
 """
 
 import contextlib
@@ -34,8 +34,8 @@ type Heads = Mapping[str, Mapping[str, str]]
 """The names of a journal's files, the oldest first, and the fields with which each file begins."""
 
 
-def part_name(snapshot: RdbFile, number: int = 1) -> str:
-    """Return the file name of the part with this number."""
+def segment_name(snapshot: RdbFile, number: int = 1) -> str:
+    """Return the file name of the segment with this number."""
     return f"{snapshot.name}.journal{f'.{number}' if number > 1 else ''}{_ENDING}"
 
 
@@ -54,39 +54,39 @@ def is_base(name: str) -> bool:
     return name.removesuffix(_ENDING).endswith(".base")
 
 
-def _parts(snapshot: RdbFile) -> list[tuple[int, str]]:
+def _segments(snapshot: RdbFile) -> list[tuple[int, str]]:
     pattern = re.compile(re.escape(snapshot.name) + r"\.journal(?:\.(\d{1,9}))?(?:\.rdb)?")
     matches = filter(None, map(pattern.fullmatch, snapshot.disk.names()))
     return sorted((int(match[1] or 1), match[0]) for match in matches)
 
 
-def next_part_name(snapshot: RdbFile) -> str:
-    """Return the file name for a further part. Raises OSError."""
-    last_number = max((number for number, _ in _parts(snapshot)), default=0)
-    return part_name(snapshot, last_number + 1)
+def next_segment_name(snapshot: RdbFile) -> str:
+    """Return the file name for a further segment. Raises OSError."""
+    last_number = max((number for number, _ in _segments(snapshot)), default=0)
+    return segment_name(snapshot, last_number + 1)
 
 
 def all_files(snapshot: RdbFile) -> list[str]:
-    """Return the names of the base and the parts, the oldest first."""
+    """Return the names of the base and the segments, the oldest first."""
     with contextlib.suppress(OSError):
         base = base_name(snapshot)
         bases = filter(snapshot.disk.exists, (base.removesuffix(_ENDING), base))
-        return [*bases, *(name for _, name in _parts(snapshot))]
+        return [*bases, *(name for _, name in _segments(snapshot))]
     return []
 
 
 def chain(snapshot: RdbFile, state_id: str) -> Heads:
     """Return the files that continue the snapshot whose ID is ``state_id``. Raises OSError."""
     heads = {name: read_head(snapshot.disk, name).fields for name in all_files(snapshot)}
-    parts = {name: fields for name, fields in heads.items() if not is_base(name)}
-    starts = {fields[AFTER] for fields in parts.values() if AFTER in fields}
+    segments = {name: fields for name, fields in heads.items() if not is_base(name)}
+    starts = {fields[AFTER] for fields in segments.values() if AFTER in fields}
     found: dict[str, Mapping[str, str]] = {}
     for name in filter(is_base, reversed(heads)):
         if heads[name].get(AFTER) == state_id and heads[name].get(NAME) in starts:
             found[name], state_id = heads[name], heads[name][NAME]
             break
     link = AFTER
-    for name, fields in parts.items():
+    for name, fields in segments.items():
         if fields.get(link) == state_id and AFTER in fields:
             found[name] = fields
             state_id, link = fields[AFTER], PREVIOUS

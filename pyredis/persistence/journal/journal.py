@@ -1,8 +1,8 @@
 """The journal's states, and the events that change them.
 
-Each write is appended to the journal before its reply is sent. A save begins a new part, and
-deletes the earlier parts when it has succeeded. A *rewrite* does the same with a base in place of
-the snapshot: it shortens the journal, and leaves the operator's snapshot alone.
+Each write is appended to the journal before its reply is sent. A save begins a new segment, and
+deletes the earlier segments when it has succeeded. A *rewrite* does the same with a base in place
+of the snapshot: it shortens the journal, and leaves the operator's snapshot alone.
 
     state       the files have        it begins                      it ends with
     OFF         nothing               by the configuration           CONFIG SET
@@ -129,7 +129,7 @@ class Journal:
             self._stop(State.PAUSED)
 
     def on_data_replaced(self) -> None:
-        """Begin again with a rewrite, because the parts no longer lead to the data in memory."""
+        """Begin again with a rewrite, because the segments no longer lead to the data in memory."""
         if self.state is not State.OFF:
             self._stop(self._state_on_resuming() if self.state is State.PAUSED else State.REWRITING)
 
@@ -139,7 +139,7 @@ class Journal:
 
     def _on_disk_error(self, error: OSError) -> None:
         reason = error.strerror or str(error)
-        # A rewrite frees space only if the parts are larger than the data that they began with.
+        # A rewrite frees space only if the segments are larger than the data that they began with.
         if self.state is State.WRITING and self._chain.size > 2 * self._chain.base_bytes:
             self._engine.log("warning", f"The journal is rewritten after a disk error: {reason}")
             self._stop(State.FAILED)
@@ -225,7 +225,7 @@ class Journal:
             if heads:
                 chain.reopen(heads)
             else:
-                chain.add_part(state_id, self._notes())
+                chain.add_segment(state_id, self._notes())
             self._protect(stamp.take(chain.snapshot, state_id))
 
     def delete_files(self) -> None:
@@ -234,7 +234,7 @@ class Journal:
 
     def note_deletions(self, keys: Iterable[tuple[int, bytes]]) -> None:
         """Add the deletion of keys that a load has skipped, since a replay would not skip them."""
-        if self._chain.parts:
+        if self._chain.segments:
             for db_index, key in keys:
                 self.feed.take(db_index, encode_command((b"DEL", key)))
             self.flush()
@@ -319,50 +319,50 @@ class Journal:
                 return
             if found.modified_ns == self._stamp.modified_ns:
                 self._protect(found)  # A new owner or a hard link must not look like a restore.
-            elif (state_id := metadata_of(*chain.snapshot).name) in list(chain.parts)[1:]:
+            elif (state_id := metadata_of(*chain.snapshot).name) in list(chain.segments)[1:]:
                 self.on_save_end(state_id, ok=True)  # A save was cancelled after it had finished.
             else:
                 self.pause("somebody has replaced the snapshot")
 
     # Saves
 
-    def begin_part(self, state_id: str) -> None:
+    def begin_segment(self, state_id: str) -> None:
         """Continue in a new file. ``state_id`` stands for the present state of the data."""
         self._follow_folder()
         if self.state is not State.OFF:
-            self.sync()  # A power cut must not leave a gap between two parts.
+            self.sync()  # A power cut must not leave a gap between two segments.
             with self._handling_disk_errors():
-                self._chain.add_part(state_id, self._notes())
+                self._chain.add_segment(state_id, self._notes())
                 self._chain.measure()
                 self._subscribe(wanted=True)
 
     def on_save_end(self, state_id: str, *, ok: bool) -> None:
         """Delete what the snapshot ``state_id`` has made needless, or go on without it."""
         chain = self._chain
-        if ok and state_id in chain.parts:
+        if ok and state_id in chain.segments:
             with self._handling_disk_errors():
                 chain.cut_before(state_id)
                 self._protect(stamp.take(chain.snapshot, state_id))
         elif ok:  # The journal is off, or has stopped since the save began.
             self._stop(State.REWRITING)
             chain.delete()
-        elif state_id in chain.parts and self._has_all_writes():
+        elif state_id in chain.segments and self._has_all_writes():
             with self._handling_disk_errors():
-                chain.drop_part_if_unused(state_id)
-        elif state_id in chain.parts:
+                chain.drop_segment_if_unused(state_id)
+        elif state_id in chain.segments:
             self._give_up("the save has failed")
 
     def _has_all_writes(self) -> bool:
-        """Return whether the earlier parts still exist. A save on a full disk may delete them."""
+        """Return whether the earlier segments exist. A save on a full disk may delete them."""
         chain = self._chain
-        are_present = all(map(chain.snapshot.disk.exists, chain.parts.values()))
+        are_present = all(map(chain.snapshot.disk.exists, chain.segments.values()))
         return self.state is State.WRITING and are_present
 
     def _give_up(self, reason: str) -> None:
-        """Pause, and delete the open parts, since the state before them is not on the disk."""
-        chain, parts = self._chain, list(self._chain.parts.values())
+        """Pause, and delete the open segments, since the state before them is not on the disk."""
+        chain, segments = self._chain, list(self._chain.segments.values())
         self.pause(reason)
-        chain.delete_all_but(set(chain.owned_files()).difference(parts))
+        chain.delete_all_but(set(chain.owned_files()).difference(segments))
 
     # Rewrites
 
@@ -378,17 +378,17 @@ class Journal:
         if (snapshot_stamp := self._stamp_for_rewrite()) is None:
             return
         state_id = self.new_name()
-        self.begin_part(state_id)
+        self.begin_segment(state_id)
 
         def on_end(failure: str) -> None:
             if not failure:
                 self._on_base_written(snapshot_stamp, state_id)
             elif self.state is State.WRITING:
-                self._chain.postpone_rewrite()  # The parts still have every write.
+                self._chain.postpone_rewrite()  # The segments still have every write.
             else:
                 self._give_up(failure)
 
-        if state_id in self._chain.parts:
+        if state_id in self._chain.segments:
             self._new_base(snapshot_stamp, state_id).write_in_background(on_end)
 
     def rewrite_now(self) -> None:
@@ -421,8 +421,8 @@ class Journal:
 
     def _on_base_written(self, snapshot_stamp: stamp.Stamp, state_id: str) -> None:
         chain = self._chain
-        self.sync()  # A base counts only with the part that names it.
-        if state_id in chain.parts:
+        self.sync()  # A base counts only with the segment that names it.
+        if state_id in chain.segments:
             with self._handling_disk_errors():
                 chain.cut_before(state_id, files.base_name(chain.snapshot))
                 self._protect(snapshot_stamp)

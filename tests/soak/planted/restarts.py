@@ -10,12 +10,12 @@ from pyredis.persistence.kept import Kept, remove_all
 from pyredis.replication import positions
 from pyredis.replication.guard.machine import TRANSITIONS, State, Trigger
 
-_begin_part, _finish, _is_valid = Journal.begin_part, Journal.finish, stamp.is_valid
+_begin_segment, _finish, _is_valid = Journal.begin_segment, Journal.finish, stamp.is_valid
 
 
-def _begin_only_part(journal: Journal, name: str) -> None:
-    earlier = list(journal._chain.parts.values())
-    _begin_part(journal, name)
+def _begin_only_segment(journal: Journal, name: str) -> None:
+    earlier = list(journal._chain.segments.values())
+    _begin_segment(journal, name)
     if earlier:
         remove_all(journal._chain.snapshot.disk, earlier)
 
@@ -29,8 +29,8 @@ def _is_untouched(snapshot, state):
 DEFECTS = {
     # A reply does not wait for the journal.
     "late-journal": partial(patch.object, Journal, "flush", lambda _: None),
-    # The journal's earlier parts go when a save begins. Only a crash during that save shows it.
-    "one-part": partial(patch.object, Journal, "begin_part", _begin_only_part),
+    # The journal's earlier segments go when a save begins. Only a crash during that save shows it.
+    "one-segment": partial(patch.object, Journal, "begin_segment", _begin_only_segment),
     # A journal is replayed on a restored copy of its snapshot.
     "any-copy": partial(patch.object, stamp, "is_valid", lambda *_: True),
     # A new owner of the folder, or a copy of it, counts as a restore.

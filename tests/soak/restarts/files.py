@@ -13,7 +13,7 @@ type Data = frozenset[str]
 
 EMPTY: Data = frozenset()
 SNAPSHOT = "dump.rdb"
-JOURNAL = "dump.rdb.journal"  # with this, the names of all its parts begin
+JOURNAL = "dump.rdb.journal"  # with this, the names of all its files begin
 AOF = "appendonlydir/"
 
 _MANIFEST = f"{AOF}appendonly.aof.manifest"
