@@ -65,7 +65,7 @@ class PreVote(NamedTuple):
 
 
 class InstallSnapshot(NamedTuple):
-    """A leader sends the part of its snapshot that begins at byte ``offset`` (Figure 13)."""
+    """A leader sends the chunk of its snapshot that begins at byte ``offset`` (Figure 13)."""
 
     term: int
     leader_id: str
@@ -73,7 +73,7 @@ class InstallSnapshot(NamedTuple):
     last_included_term: int
     offset: int
     data: bytes
-    done: bool  # This is the last part of the snapshot.
+    done: bool  # This is the last chunk of the snapshot.
 
 
 class InstallSnapshotReply(NamedTuple):
@@ -81,7 +81,7 @@ class InstallSnapshotReply(NamedTuple):
 
     term: int
     is_installed: bool
-    # If the snapshot is not complete yet, this is where the follower needs the next part to begin.
+    # If the snapshot is not complete yet, this is where the follower needs the next chunk to begin.
     next_offset: int = 0
 
 

@@ -2,7 +2,7 @@
 
 Each member replaces the start of its log with a snapshot from time to time. The rules do not know
 that. When they send entries that no longer exist, this module sends the snapshot in their place, a
-part at a time. When the follower has installed it, the rules are told that those entries arrived.
+chunk at a time. When the follower has installed it, the rules are told that those entries arrived.
 
 A snapshot costs as much as the whole data, so it is the last resort. Each member keeps a short tail
 of the entries that its snapshot includes. A leader keeps more while a follower needs them, above
@@ -23,7 +23,7 @@ from pyredis.raft.messages import (
 )
 from pyredis.raft.rules import Raft
 
-PART_BYTES: Final = 1 << 20
+CHUNK_BYTES: Final = 1 << 20
 NEEDED_MIN_BYTES: Final = 64 << 20
 """The size of the tail that a leader keeps for a follower that needs it, however small the data."""
 
@@ -35,10 +35,10 @@ class SnapshotFiles(Protocol):
         """Open the snapshot with which the log begins. If it is unreadable, a new one follows."""
         ...
 
-    def receive(self, part: InstallSnapshot) -> int:
-        """Store a part if it is the next one, and return the offset of the part after those stored.
+    def receive(self, chunk: InstallSnapshot) -> int:
+        """Store a chunk if it is the next one, and return the offset of the first missing chunk.
 
-        After the last part, the file is durable.
+        After the last chunk, the file is durable.
         """
         ...
 
@@ -51,7 +51,7 @@ class Outgoing(NamedTuple):
     """A snapshot on its way to a follower."""
 
     file: Input
-    last_part: InstallSnapshot
+    last_chunk: InstallSnapshot
 
 
 class Snapshots:
@@ -85,22 +85,22 @@ class Snapshots:
     def sendable(self, peer: str, request: AppendEntries) -> AppendEntries | InstallSnapshot:
         """Return a request, or the snapshot if the log has dropped its entries."""
         if request.prev_log_index < self._raft.log.base_index:
-            part = self.part_for(peer)
-            self._needed_after[peer] = part.last_included_index
-            return part
+            chunk = self.chunk_for(peer)
+            self._needed_after[peer] = chunk.last_included_index
+            return chunk
         if peer in self.sending:
             self.stop(peer)
         self._needed_after[peer] = request.prev_log_index
         return request
 
-    def part_for(self, peer: str) -> InstallSnapshot:
-        """Return the part of the snapshot that a peer needs next."""
+    def chunk_for(self, peer: str) -> InstallSnapshot:
+        """Return the chunk of the snapshot that a peer needs next."""
         raft, log = self._raft, self._raft.log
         if peer in self.sending:
-            part = self.sending[peer].last_part
+            chunk = self.sending[peer].last_chunk
             # A snapshot is of use only as long as the log has the entries that follow it.
-            if part.last_included_index >= log.base_index:
-                return part
+            if chunk.last_included_index >= log.base_index:
+                return chunk
             self.stop(peer)
         start = InstallSnapshot(
             raft.current_term,
@@ -114,27 +114,27 @@ class Snapshots:
         try:
             return self._read_on(peer, self._files.open_snapshot(), start)
         except OSError:
-            return start  # Until the snapshot is repaired, this empty part serves as a heartbeat.
+            return start  # Until the snapshot is repaired, this empty chunk serves as a heartbeat.
 
     def _read_on(self, peer: str, file: Input, previous: InstallSnapshot) -> InstallSnapshot:
-        """Return the next part. Raises OSError, after which the transfer has ended."""
+        """Return the next chunk. Raises OSError, after which the transfer has ended."""
         offset = previous.offset + len(previous.data)
         try:
-            data = file.read(PART_BYTES)
+            data = file.read(CHUNK_BYTES)
         except OSError:
             self.sending.pop(peer, None)
             file.close()
             raise
-        part = previous._replace(offset=offset, data=data, done=offset + len(data) >= file.size)
-        self.sending[peer] = Outgoing(file, part)
-        return part
+        chunk = previous._replace(offset=offset, data=data, done=offset + len(data) >= file.size)
+        self.sending[peer] = Outgoing(file, chunk)
+        return chunk
 
     def on_reply(self, peer: str, request: InstallSnapshot, reply: InstallSnapshotReply) -> None:
-        """Send the next part, or resume with entries."""
+        """Send the next chunk, or resume with entries."""
         raft = self._raft
         raft.observe_term(reply.term)
         outgoing = self.sending.get(peer)
-        if reply.term != request.term or outgoing is None or outgoing.last_part is not request:
+        if reply.term != request.term or outgoing is None or outgoing.last_chunk is not request:
             return
         if reply.is_installed:
             self.stop(peer)
@@ -157,10 +157,10 @@ class Snapshots:
     # On a follower
 
     def on_install_snapshot(self, request: InstallSnapshot) -> InstallSnapshotReply:
-        """Store a part of the leader's snapshot, and install it after the last. Raises OSError."""
+        """Store a chunk of the leader's snapshot, and install it after the last. Raises OSError."""
         raft = self._raft
         index, term = request.last_included_index, request.last_included_term
-        # To the rules, each part is a heartbeat.
+        # To the rules, each chunk is a heartbeat.
         heartbeat = AppendEntries(
             request.term,
             request.leader_id,

@@ -311,37 +311,37 @@ class Storage:
             on_damage(error)
             raise
 
-    def receive(self, part: InstallSnapshot) -> int:
-        """Store a part of the leader's snapshot; return the next offset. Raises OSError."""
-        index = part.last_included_index
-        if part.offset == 0:
+    def receive(self, chunk: InstallSnapshot) -> int:
+        """Store a chunk of the leader's snapshot; return the next offset. Raises OSError."""
+        index = chunk.last_included_index
+        if chunk.offset == 0:
             self._stop_receiving()
-            self._incoming = _Incoming(part.term, index, self.folder.create(_INCOMING))
+            self._incoming = _Incoming(chunk.term, index, self.folder.create(_INCOMING))
         incoming = self._incoming
-        # Two members write different bytes for the same data, so parts must have one sender.
-        if incoming is None or incoming.term != part.term or incoming.last_index != index:
+        # Two members write different bytes for the same data, so chunks must have one sender.
+        if incoming is None or incoming.term != chunk.term or incoming.last_index != index:
             return 0
         file = incoming.file
-        if part.offset != file.size:
+        if chunk.offset != file.size:
             return file.size
-        incoming.crc = crc64(part.data, incoming.crc)
+        incoming.crc = crc64(chunk.data, incoming.crc)
         try:
             # A file that ends with its own checksum has the checksum 0.
-            if part.done and incoming.crc:
+            if chunk.done and incoming.crc:
                 raise OSError(errno.EIO, "it was damaged on its way")
-            file.write(part.data)
+            file.write(chunk.data)
             # A single sync at the end could take so long that this member seems to hang.
-            if part.done or file.size // SYNC_INTERVAL_BYTES > part.offset // SYNC_INTERVAL_BYTES:
+            if chunk.done or file.size // SYNC_INTERVAL_BYTES > chunk.offset // SYNC_INTERVAL_BYTES:
                 file.sync()
         except OSError:
             self._stop_receiving()
             self.remove(_INCOMING)
             raise
-        if part.done:
+        if chunk.done:
             self._stop_receiving()
             self.folder.rename(_INCOMING, snapshot_name(index))
             self.folder.sync_directory()
-        return part.offset + len(part.data)
+        return chunk.offset + len(chunk.data)
 
     def _stop_receiving(self) -> None:
         incoming, self._incoming = self._incoming, None
