@@ -56,10 +56,10 @@ def _length_histograms(db: Database) -> Histograms:
     histograms[_LENGTHS[b"string"]] += Counter(dict(enumerate(strings)))  # drops the empty bins
     # Grouping by class lets the loops over the values run in C.
     for kind, values in by_class.items():
-        record = BY_CLASS[kind]
-        if record.name in _LENGTHS:
-            for size, count in Counter(map(record.length, values)).items():
-                histograms[_LENGTHS[record.name]][size.bit_length()] += count
+        datatype = BY_CLASS[kind]
+        if datatype.name in _LENGTHS:
+            for size, count in Counter(map(datatype.length, values)).items():
+                histograms[_LENGTHS[datatype.name]][size.bit_length()] += count
     return histograms
 
 
@@ -67,10 +67,10 @@ def _memory_histograms(db: Database) -> Histograms:
     """Count the collections by the memory that they use."""
     histograms: Histograms = {name: Counter() for name in _MEMORY.values()}
     for key, value in db.data.items():
-        record = type_of(value)
-        if record.name in _MEMORY:
-            size_bytes = len(key) + record.memory_bytes(value, _SAMPLES)
-            histograms[_MEMORY[record.name]][size_bytes.bit_length()] += 1
+        datatype = type_of(value)
+        if datatype.name in _MEMORY:
+            size_bytes = len(key) + datatype.memory_bytes(value, _SAMPLES)
+            histograms[_MEMORY[datatype.name]][size_bytes.bit_length()] += 1
     return histograms
 
 

@@ -436,7 +436,7 @@ def _digest_value(ctx: Context, *keys: bytes) -> Reply:
 def _object(ctx: Context, key: bytes) -> Reply:
     """Show low-level information about a key, such as its encoding, size and idle time."""
     value = _existing(ctx, key)
-    record = type_of(value)
+    datatype = type_of(value)
     idle_s = 0 if ctx.ks.access_policy == "lfu" else ctx.db.access.idle_seconds(key)
     text = (
         f"Value at:{id(value):#x} refcount:1 "
@@ -444,14 +444,14 @@ def _object(ctx: Context, key: bytes) -> Reply:
         f"serializedlength:{_serialized_bytes(value, compresses=ctx.config.rdbcompression)} "
         f"lru:{(ctx.ks.lru_clock - idle_s) & _LRU_CLOCK_MAX} lru_seconds_idle:{idle_s}"
     )
-    return Simple((text + record.debug_fields(value, ctx.config)).encode())
+    return Simple((text + datatype.debug_fields(value, ctx.config)).encode())
 
 
 def _serialized_bytes(value: Value, *, compresses: bool) -> int:
     """Return the size of a value in an RDB file, excluding its type byte."""
-    record = type_of(value)
-    kind = record.rdb_type(value, VERSION_DEFAULT)
-    return sum(map(len, record.encode(value, kind, Encoder(compresses))))
+    datatype = type_of(value)
+    kind = datatype.rdb_type(value, VERSION_DEFAULT)
+    return sum(map(len, datatype.encode(value, kind, Encoder(compresses))))
 
 
 def _existing(ctx: Context, key: bytes) -> Value:

@@ -2,8 +2,8 @@
 
 This is also the way to add a type of one's own, because the RDB format has room for any number of
 module types, and every reader can at least skip them. A new type is one file with its data
-structure and its record, which ends with ``register(MyType())``. ``tests/data/datatypes/tally.py``
-is a complete example.
+structure and its ``DataType``, which ends with ``register(MyType())``.
+``tests/data/datatypes/tally.py`` is a complete example.
 """
 
 from abc import abstractmethod

@@ -433,8 +433,8 @@ class _NoLimits:
 
 _DECODERS: Final = {
     code: decoder
-    for record in (ListType, SetType, HashType, ZSetType)
-    for code, decoder in record.decoders.items()
+    for datatype in (ListType, SetType, HashType, ZSetType)
+    for code, decoder in datatype.decoders.items()
 }
 
 
@@ -571,17 +571,17 @@ def unpacked(value: Any) -> Any:
 class PackedType(DataType[Packed]):
     """The generic operations for one class of packed values.
 
-    Those that need the elements apply ``record``, the collection's own, to a temporary copy.
+    Those that need the elements apply ``datatype``, the collection's own, to a temporary copy.
     """
 
     may_be_empty = False
 
-    def __init__(self, record: DataType[Any]) -> None:
-        self._record = record
-        vars(self).update(name=record.name, object_type=record.object_type)
+    def __init__(self, datatype: DataType[Any]) -> None:
+        self._datatype = datatype
+        vars(self).update(name=datatype.name, object_type=datatype.object_type)
 
     def encoding(self, value: Packed, limits: Limits) -> bytes:
-        return self._record.encoding(value.unpack(), limits)
+        return self._datatype.encoding(value.unpack(), limits)
 
     def length(self, value: Packed) -> int:
         return value.length()
@@ -590,7 +590,7 @@ class PackedType(DataType[Packed]):
         return value
 
     def digest(self, value: Packed, digest: Digest) -> None:
-        self._record.digest(value.unpack(), digest)
+        self._datatype.digest(value.unpack(), digest)
 
     def memory_bytes(self, value: Packed, samples: int = 0) -> int:
         return string_bytes(value)
@@ -599,16 +599,16 @@ class PackedType(DataType[Packed]):
         return 1
 
     def rdb_type(self, value: Packed, version: int) -> int:
-        return self._record.rdb_type(value.unpack(), version)
+        return self._datatype.rdb_type(value.unpack(), version)
 
     def encode(self, value: Packed, kind: int, encoder: Encoder) -> Iterable[bytes]:
-        return self._record.encode(value.unpack(), kind, encoder)
+        return self._datatype.encode(value.unpack(), kind, encoder)
 
     def commands(self, key: bytes, value: Packed) -> Iterable[bytes]:
-        return self._record.commands(key, value.unpack())
+        return self._datatype.commands(key, value.unpack())
 
     def to_json(self, value: Packed, text: Text) -> Any:
-        return self._record.to_json(value.unpack(), text)
+        return self._datatype.to_json(value.unpack(), text)
 
     def listpack_entries(self, value: Packed, limits: Limits) -> list[bytes] | None:
-        return self._record.listpack_entries(value.unpack(), limits)
+        return self._datatype.listpack_entries(value.unpack(), limits)

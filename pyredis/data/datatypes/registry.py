@@ -35,7 +35,7 @@ A type is imported on first use: by its commands, or through this table if its f
 in an RDB file or a DUMP payload.
 """
 
-BY_CLASS: Final = {cls: record for record in CORE_TYPES for cls in record.classes}
+BY_CLASS: Final = {cls: datatype for datatype in CORE_TYPES for cls in datatype.classes}
 BY_CLASS.update({kind: PackedType(BY_CLASS[kind.unpacked_class]) for kind in KINDS})
 BY_MODULE_NAME: Final[dict[str, ModuleType[Any]]] = {}
 
@@ -45,17 +45,21 @@ def type_of(value: object) -> DataType[Any]:
     return BY_CLASS[type(value)]
 
 
-def register(record: DataType[Any]) -> None:
+def register(datatype: DataType[Any]) -> None:
     """Register a data type for all servers in this process.
 
     Raises ValueError if its name or class is taken.
     """
-    name = module_name(record.module_id) if isinstance(record, ModuleType) else record.name.decode()
-    if name in BY_MODULE_NAME or not BY_CLASS.keys().isdisjoint(record.classes):
+    name = (
+        module_name(datatype.module_id)
+        if isinstance(datatype, ModuleType)
+        else datatype.name.decode()
+    )
+    if name in BY_MODULE_NAME or not BY_CLASS.keys().isdisjoint(datatype.classes):
         raise ValueError(f"the name or a class of the type {name} is already registered")
-    if isinstance(record, ModuleType):
-        BY_MODULE_NAME[name] = record
-    BY_CLASS.update(dict.fromkeys(record.classes, record))
+    if isinstance(datatype, ModuleType):
+        BY_MODULE_NAME[name] = datatype
+    BY_CLASS.update(dict.fromkeys(datatype.classes, datatype))
 
 
 def find_module_type(module_id: int) -> ModuleType[Any] | None:
@@ -68,22 +72,22 @@ def find_module_type(module_id: int) -> ModuleType[Any] | None:
 
 def _decode_module_value(source: Source, limits: Limits) -> Any:
     module_id = source.length()
-    record = find_module_type(module_id)
-    if record is None:
+    datatype = find_module_type(module_id)
+    if datatype is None:
         raise Unsupported(f"a value of the module {module_name(module_id)} cannot be read")
-    return record.decode(source, module_version(module_id))
+    return datatype.decode(source, module_version(module_id))
 
 
 def _decode_array(source: Source, limits: Limits) -> Any:
     """Read an array. Its type is imported on first use, like those of modules."""
     load(ARRAYS.path)
-    record = next(datatype for datatype in BY_CLASS.values() if codes.ARRAY in datatype.decoders)
-    return record.decoders[codes.ARRAY](source, limits)
+    datatype = next(datatype for datatype in BY_CLASS.values() if codes.ARRAY in datatype.decoders)
+    return datatype.decoders[codes.ARRAY](source, limits)
 
 
 DECODERS: Final[dict[int, Decoder]] = {
     codes.MODULE: _decode_module_value,
     codes.ARRAY: _decode_array,
-    **{kind: decoder for record in CORE_TYPES for kind, decoder in record.decoders.items()},
+    **{kind: decoder for datatype in CORE_TYPES for kind, decoder in datatype.decoders.items()},
 }
 """The decoder for each RDB type number, as Redis assigns them."""

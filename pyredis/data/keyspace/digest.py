@@ -5,9 +5,9 @@ tests compare them. For the core types, the result is bit for bit that of the gi
 Releases differ in two ways: Redis before 7.2 hashes a score with 17 digits, and Valkey ignores
 whether a hash field has a TTL.
 
-For a key, the name and the type are mixed in, the value's record adds the content, and a marker is
-added if the key has a TTL (the expiry time itself is ignored). For a database, its number is mixed
-in and then every key is added with XOR, so that their order does not matter.
+For a key, the name and the type are mixed in, the value's ``DataType`` adds the content, and a
+marker is added if the key has a TTL (the expiry time itself is ignored). For a database, its number
+is mixed in and then every key is added with XOR, so that their order does not matter.
 
 Cost: O(bytes of data), with one or two SHA1 computations per element.
 """
@@ -30,9 +30,9 @@ def value_digest(
 ) -> bytes:
     """Return the digest ``start`` combined with a value, its type and whether its key has a TTL."""
     digest = Digest(start, release)
-    record = type_of(value)
-    digest.mix(record.object_type.to_bytes(4, "big"))
-    record.digest(value, digest)
+    datatype = type_of(value)
+    digest.mix(datatype.object_type.to_bytes(4, "big"))
+    datatype.digest(value, digest)
     if key in db.expires:
         digest.xor(_TTL_MARKER)
     return digest.value

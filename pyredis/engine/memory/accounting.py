@@ -308,11 +308,11 @@ def counted_bytes(dbs: Sequence[Database], visits_max: int) -> int | None:
     total = sum(len(db.expires) for db in dbs) * EXPIRY_BYTES
     for db in dbs:
         for key, value in db.data.items():
-            record = type_of(value)
-            visits += record.measure_effort(value)
+            datatype = type_of(value)
+            visits += datatype.measure_effort(value)
             if visits > visits_max:
                 return None
-            total += allocated_bytes(key) + KEY_BYTES + record.memory_bytes(value)
+            total += allocated_bytes(key) + KEY_BYTES + datatype.memory_bytes(value)
     return total
 
 

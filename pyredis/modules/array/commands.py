@@ -6,7 +6,7 @@ from typing import Final
 
 from pyredis.commands.args import INT64_MAX, NO_SUCH_KEY, c_string, integer, syntax_error
 from pyredis.engine.context import Context
-from pyredis.modules.array import numbers, record  # noqa: F401 (record registers the type)
+from pyredis.modules.array import datatype, numbers  # noqa: F401 (datatype registers the type)
 from pyredis.modules.array.search import Search, positive_limit
 from pyredis.modules.array.sparse import INDEX_MAX, SparseArray
 from pyredis.modules.family import FamilyCommands, arity_error

@@ -1,4 +1,4 @@
-"""The Cuckoo filter, and its data type record. The saved fields are those of Redis:
+"""The Cuckoo filter, and its ``DataType``. The saved fields are those of Redis:
 
     tables; buckets; items; since version 4: deletions, bucket size, iterations, expansion
     for each table: its buckets (since version 4), the slots as a string

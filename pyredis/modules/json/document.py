@@ -1,4 +1,4 @@
-"""A JSON document, the positions in it, and its data type record."""
+"""A JSON document, the positions in it, and its ``DataType``."""
 
 from collections.abc import Iterator
 from typing import Any, Final

@@ -1,4 +1,4 @@
-"""The merging t-digest, and its data type record. The saved fields are those of Redis:
+"""The merging t-digest, and its ``DataType``. The saved fields are those of Redis:
 
     compression, minimum, maximum; capacity, merged and unmerged nodes, number of merges
     merged and unmerged weight; the mean of each merged node; the weight of each

@@ -5,7 +5,7 @@ that compress well, and retention drops whole chunks from its front (``samples.p
 divides time into *buckets* of equal duration and reduces each to one number (``aggregation.py``).
 A *compaction rule* does the same continuously, and stores the results in a second series, which can
 be kept for much longer (``compaction.py``). An inverted index finds series by label
-(``labels.py``). Files have the format of Redis (``record.py``).
+(``labels.py``). Files have the format of Redis (``datatype.py``).
 
 Sources: Pelkonen et al., "Gorilla: a fast, scalable, in-memory time series database" (2015);
 redis.io, "Time series".

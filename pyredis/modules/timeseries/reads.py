@@ -10,10 +10,10 @@ from pyredis.modules.family import FamilyCommands, arity_error, info_reply
 from pyredis.modules.timeseries import options as parse
 from pyredis.modules.timeseries.aggregation import REDUCERS, Row
 from pyredis.modules.timeseries.compaction import preview
+from pyredis.modules.timeseries.datatype import SeriesType
 from pyredis.modules.timeseries.labels import LABELS_MAX, find, parse_filter
 from pyredis.modules.timeseries.options import Grammar, Options, split_options
 from pyredis.modules.timeseries.query import RANGE_OPTIONS, Column, Query, parse_aggregators
-from pyredis.modules.timeseries.record import SeriesType
 from pyredis.modules.timeseries.samples import SAMPLE_BYTES, Sample, Samples
 from pyredis.modules.timeseries.series import Series, tsdb_error
 from pyredis.modules.timeseries.writes import existing

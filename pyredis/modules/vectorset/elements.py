@@ -1,4 +1,4 @@
-"""The vector set, and its data type record. The saved fields are those of Redis:
+"""The vector set, and its ``DataType``. The saved fields are those of Redis:
 
     dimensions; number of elements; M << 8 | quantization; flags
     with a projection: its input dimensions, its matrix

@@ -37,10 +37,10 @@ def dump(
 
     The payload gets a higher version than ``version`` if the value's type requires it.
     """
-    record = type_of(value)
-    kind = portable_type(record, value, record.dump_type(value, version))
+    datatype = type_of(value)
+    kind = portable_type(datatype, value, datatype.dump_type(value, version))
     version = max(version, version_of(kind))
-    body = b"".join(record.encode(value, kind, Encoder(compresses, key)))
+    body = b"".join(datatype.encode(value, kind, Encoder(compresses, key)))
     payload = b"%c%b%b" % (kind, body, version.to_bytes(_VERSION_BYTES, "little"))
     return payload + crc64(payload).to_bytes(CHECKSUM_BYTES, "little")
 

@@ -85,12 +85,12 @@ def decoding(decoders: Mapping[int, Decoder], names: Mapping[int, str]) -> Decod
 decode_value: Final = decoding({**DECODERS, **compact_hashes.DECODERS}, _UNREADABLE)
 
 
-def portable_type(record: DataType[Any], value: Value, kind: int) -> int:
+def portable_type(datatype: DataType[Any], value: Value, kind: int) -> int:
     """Return the RDB type ``kind``, unless some releases would misread that listpack of ``value``.
 
     The value is then stored element by element. A stream has no such form.
     """
-    if kind not in _WITHOUT_LISTPACK or not isinstance(record, CollectionType):
+    if kind not in _WITHOUT_LISTPACK or not isinstance(datatype, CollectionType):
         return kind
-    is_portable = all(map(listpack.is_portable, record.columns(value)))
+    is_portable = all(map(listpack.is_portable, datatype.columns(value)))
     return kind if is_portable else _WITHOUT_LISTPACK[kind]

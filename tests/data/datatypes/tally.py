@@ -1,6 +1,6 @@
 """A complete new data type in one file: a tally, which counts occurrences of names.
 
-It has a data structure, a record and two commands. No file of the server knows about it.
+It has a data structure, a ``DataType`` and two commands. No file of the server knows about it.
 """
 
 from collections.abc import Iterator

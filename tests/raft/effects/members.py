@@ -11,7 +11,7 @@ from pyredis.config.config import Config
 from pyredis.data.keyspace.fingerprint import fingerprint
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.engine import Engine
-from pyredis.modules.array import record as array_record
+from pyredis.modules.array import datatype as array_datatype
 from pyredis.protocol.resp import encode_command
 from pyredis.raft.server.commands import command_table
 from pyredis.raft.server.node import RaftKind
@@ -92,7 +92,7 @@ class Member:
                         state = GroupState(frozenset(group.consumers), group.entries_read)
                         groups[db.index, key, name] = state
         # Hashing each hole of an array, as Redis does, would take most of the fuzzer's time.
-        with mock.patch.object(array_record, "_DIGEST_HOLES_MAX", 0):
+        with mock.patch.object(array_datatype, "_DIGEST_HOLES_MAX", 0):
             hashed = fingerprint(dbs)
         return State(hashed, frozenset(self.node.saver.functions.texts()), groups)
 

@@ -1,4 +1,4 @@
-"""The data type record of a time series. The saved fields are those of Redis, since the version:
+"""The ``DataType`` of a time series. The saved fields are those of Redis, since the version:
 
     0  key; retention; chunk size
     1  options

@@ -90,10 +90,10 @@ def value_at(client: Any, key: bytes = b"k") -> Any:
 def state(client: Any, key: bytes = b"k") -> tuple[Any, ...]:
     """Return everything about a value that a copy must preserve."""
     value = value_at(client, key)
-    record = type_of(value)
+    datatype = type_of(value)
     [digest] = client("DEBUG", "DIGEST-VALUE", key)
     encoding = client("OBJECT", "ENCODING", key)
-    return record.name, encoding, digest, record.length(value), record.undigested_state(value)
+    return datatype.name, encoding, digest, datatype.length(value), datatype.undigested_state(value)
 
 
 def test_every_registered_type_has_an_example() -> None:
@@ -104,7 +104,7 @@ def test_every_registered_type_has_an_example() -> None:
 
 
 def test_no_two_types_share_an_rdb_type_number() -> None:
-    numbers = [kind for record in registry.CORE_TYPES for kind in record.decoders]
+    numbers = [kind for datatype in registry.CORE_TYPES for kind in datatype.decoders]
     assert sorted([*numbers, codes.MODULE, codes.ARRAY]) == sorted(registry.DECODERS)
 
 

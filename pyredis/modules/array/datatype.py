@@ -1,4 +1,4 @@
-"""The data type record of arrays, with their RDB encoding:
+"""The ``DataType`` of arrays, with their RDB encoding:
 
 number of elements; 0, or 1 and the index before the cursor
 for each element: index, tag, and then a string, a 64-bit integer or a double
