@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
 
 _SECRET_BYTES = 20
-VOTE_HISTORY_MAX = 50
+RECENT_VOTES_MAX = 50
 SAVE_DELAY_MS = 500
 """The longest delay before saving a current epoch in which this node has not voted."""
 
@@ -136,7 +136,7 @@ class Cluster:
         # Elections (votes.py, election.py, manual_failover.py)
         self.election: Election | None = None  # our own candidacy
         self.manual_failover = ManualFailover()
-        self.vote_history: deque[str] = deque(maxlen=VOTE_HISTORY_MAX)  # for CLUSTER WHY
+        self.recent_votes: deque[str] = deque(maxlen=RECENT_VOTES_MAX)  # for CLUSTER WHY
         self.last_win = ""  # the last election that this node has won, for CLUSTER WHY
         self.obstacle: Obstacle | None = None  # the obstacle that was logged last (obstacles.py)
         self.obstacle_logged_ms = 0
@@ -314,11 +314,11 @@ class Cluster:
         """Report a rule's decision to the observers, and to the log if it has a level."""
         self.actions.append(decision)
         if isinstance(decision, VoteGranted | VoteReceived):
-            self.vote_history.append(decision.describe())
+            self.recent_votes.append(decision.describe())
         elif isinstance(decision, VoteRefused) and self.myself.is_voter:
             # A request can be repeated many times a second.
-            if not self.vote_history or self.vote_history[-1] != decision.describe():
-                self.vote_history.append(decision.describe())
+            if not self.recent_votes or self.recent_votes[-1] != decision.describe():
+                self.recent_votes.append(decision.describe())
                 self.log("warning", decision.describe())
         elif isinstance(decision, ElectionWon):
             self.last_win = self._describe_win(self.nodes[decision.primary_id], decision.epoch)

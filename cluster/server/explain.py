@@ -59,7 +59,7 @@ def why(cluster: Cluster) -> dict[bytes, object]:
         "failover": explanation,
         "suspects": [_pfail(cluster, node) for node in cluster.pfail_nodes],
         "replicas": _replicas(cluster),
-        "votes": list(cluster.vote_history),
+        "votes": list(cluster.recent_votes),
         "last-attempt": [cluster.last_win] if cluster.last_win else [],
         "codes": [code.name for code in (unmet, *_findings(cluster, unmet))],
     }

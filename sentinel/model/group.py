@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from pyredis.sentinel.model.settings import GroupSettings
     from pyredis.sentinel.model.shared import Shared
 
-VOTE_HISTORY_MAX = 64
+RECENT_VOTES_MAX = 64
 PAUSE_MAX_MS = 7000  # no leader pauses the primary's writes for longer (``coordinated.py``)
 
 _ABORTS = {
@@ -78,7 +78,7 @@ class Group:
 
         # Facts that the plain rules do not need
         self.voted_ms = 0
-        self.vote_history: list[VoteRecord] = []  # the last votes, for SENTINEL WHY
+        self.recent_votes: list[VoteRecord] = []  # the last votes, for SENTINEL WHY
         self.switched_ms = 0  # when the primary was last exchanged; 0 before the first switch
         self.replids: list[str] = []  # replication IDs of its primaries, the latest last
         self._logged_ms = 0  # the end of the last delay that was logged
@@ -393,10 +393,10 @@ class Group:
     # Votes
 
     def record_vote(self, record: VoteRecord) -> None:
-        """Add a vote to the history for SENTINEL WHY, unless an identical record is there."""
-        if record not in self.vote_history:
-            self.vote_history.append(record)
-            del self.vote_history[:-VOTE_HISTORY_MAX]
+        """Remember a vote for SENTINEL WHY, unless an identical record is there."""
+        if record not in self.recent_votes:
+            self.recent_votes.append(record)
+            del self.recent_votes[:-RECENT_VOTES_MAX]
 
     def report_vote(self) -> None:
         """Report the vote that this Sentinel has just cast."""

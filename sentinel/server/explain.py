@@ -69,7 +69,7 @@ def why(group: Group, tilt: Tilt, now_ms: int) -> dict[bytes, object]:
         ],
         "last-choice": group.failover.ranking,
         "sentinels": _sentinels(group, now_ms),
-        "votes": [_describe_vote(record) for record in group.vote_history],
+        "votes": [_describe_vote(record) for record in group.recent_votes],
         "codes": [code.name for code in (unmet, *_findings(group, now_ms))],
     }
     return {topic.encode(): _encoded(answer) for topic, answer in answers.items()}

@@ -98,7 +98,7 @@ def test_two_servers_can_share_one_directory() -> None:
 # History
 
 
-def test_history_files_can_be_kept() -> None:
+def test_obsolete_files_can_be_kept() -> None:
     server = SimServer(SimDisk(), aof_disable_auto_gc="yes")
     server("BGREWRITEAOF")
     server.children.finish()
@@ -109,7 +109,7 @@ def test_history_files_can_be_kept() -> None:
     assert len(names(server.disk)) == 3
 
 
-def test_history_files_are_deleted_as_soon_as_allowed() -> None:
+def test_obsolete_files_are_deleted_as_soon_as_allowed() -> None:
     server = kept_history()
     server("CONFIG", "SET", "aof-disable-auto-gc", "no")
     assert len(names(server.disk)) == 3
@@ -141,7 +141,7 @@ def test_history_that_cannot_be_deleted_stays_listed() -> None:
     assert server("GET", "a") == b"1"
 
 
-def test_missing_history_file_is_removed_from_the_manifest() -> None:
+def test_missing_obsolete_file_is_removed_from_the_manifest() -> None:
     server = kept_history()
     server.disk.remove(FOLDER + "appendonly.aof.1.base.rdb")
     server = again(server)

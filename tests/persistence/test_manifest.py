@@ -95,7 +95,7 @@ def test_manifest_follows_the_steps_of_a_rewrite() -> None:
         b"file appendonly.aof.1.base.rdb seq 1 type h\n"
         b"file appendonly.aof.2.incr.aof seq 2 type i\n"
     )
-    assert done.with_history(()).encode().count(b"\n") == 2
+    assert done.with_obsolete(()).encode().count(b"\n") == 2
 
 
 def test_names_in_the_history_are_not_reused() -> None:
@@ -145,7 +145,7 @@ def test_failure_after_the_rename_is_reported_as_in_doubt() -> None:
 
 
 @pytest.mark.parametrize(("kind", "highest"), [(b"base", (7, 0)), (b"incr", (0, 7))])
-def test_a_history_file_reserves_a_number_of_its_kind(
+def test_an_obsolete_file_reserves_a_number_of_its_kind(
     kind: bytes, highest: tuple[int, int]
 ) -> None:
     found = decode(b"file a.7.%b.aof seq 7 type h\n" % kind)

@@ -427,7 +427,7 @@ def test_a_query_without_an_id_requests_no_vote(rig: Rig) -> None:
     assert ask(rig, rig.primary, epoch=5, candidate="x") == Answer(is_down=True, vote=Vote("x", 5))
     for _ in range(2):
         election.vote(rig.group, rig.now, 5, "y")
-    assert [each.candidate for each in rig.group.vote_history] == ["x", "y"]
+    assert [each.candidate for each in rig.group.recent_votes] == ["x", "y"]
 
 
 def test_only_peers_that_report_sdown_count_for_odown(rig: Rig) -> None:

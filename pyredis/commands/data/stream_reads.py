@@ -4,7 +4,7 @@ Both read the entries after a given ID from several streams, and can block until
 XREAD also accepts ``$``, the stream's current last ID, and ``+``, which reads the last entry. A
 blocked XREAD is retried with these replaced by actual IDs. XREADGROUP accepts ``>``, the group's
 last delivered ID, which advances with each delivery. Given an actual ID, it returns the consumer's
-*history*: its pending entries after that ID. That never blocks, even if it is empty.
+own pending entries after that ID. That never blocks, even if it is empty.
 
 The CLAIM option adds the work of XAUTOCLAIM. Entries that have been idle for the given time are
 returned first, longest idle first. Every entry then has two extra numbers, its idle time and its
@@ -176,7 +176,7 @@ class _Reading:
         consumer, is_new = touch_consumer(ctx, self.key, group, request.consumer)
         entries: list[Reply] | None
         if self.start != _NEW:
-            entries = self._history(ctx, consumer, budget)
+            entries = self._pending_entries(ctx, consumer, budget)
         else:
             entries = self._new_entries(ctx, consumer, budget)
             if entries:
@@ -185,7 +185,9 @@ class _Reading:
             propagate_consumer(ctx, self.key, request.group, consumer)
         return entries
 
-    def _history(self, ctx: Context, consumer: Consumer, budget: ReplyBudget) -> list[Reply]:
+    def _pending_entries(
+        self, ctx: Context, consumer: Consumer, budget: ReplyBudget
+    ) -> list[Reply]:
         """Return the consumer's pending entries after ``start``, and count that as a delivery."""
         count = budget.begin(self.key, self.request.count)
         pending = list(islice(consumer.pending.items(self.start + 1), count or None))

@@ -4,9 +4,9 @@ All AOF files are in one directory (appenddirname). The manifest lists those tha
 This module holds the current manifest in memory and changes it only together with the copy on disk
 (``store``).
 
-*History* files are those made obsolete by a rewrite. The manifest lists them until they are
-deleted, so the next rewrite or restart resumes an interrupted deletion. Differs from Redis: a file
-that cannot be deleted stays listed, whereas Redis forgets it.
+A rewrite makes the earlier files *obsolete*; the log calls them history files, as Redis does. The
+manifest lists them until they are deleted, so the next rewrite or restart resumes an interrupted
+deletion. Differs from Redis: a file that cannot be deleted stays listed, whereas Redis forgets it.
 
 Before version 7, Redis kept a single AOF file next to the RDB file. If such a file is found, it
 becomes the first base file.
@@ -213,12 +213,12 @@ class AofFiles:
                 return False
         return True
 
-    def delete_history(self) -> None:
-        """Delete the history files. Any that cannot be deleted stay listed in the manifest."""
+    def delete_obsolete(self) -> None:
+        """Delete the obsolete files. Any that cannot be deleted stay listed in the manifest."""
         log = self._engine.log
-        history = self.manifest.history
+        obsolete = self.manifest.obsolete
         folder = self.folder
-        if folder is None or not history or self._engine.config.aof_disable_auto_gc:
+        if folder is None or not obsolete or self._engine.config.aof_disable_auto_gc:
             return
         try:
             if self.manifest is not self._durable:
@@ -230,14 +230,14 @@ class AofFiles:
                 f"Can't remove history files: fsync of their directory failed: {error.strerror}",
             )
             return
-        for part in history:
+        for part in obsolete:
             log("notice", f"Removing the history file {part.name} in the background")
-        left = tuple(part for part in history if not self.remove(part.name))
+        left = tuple(part for part in obsolete if not self.remove(part.name))
         if left:
             names = ", ".join(part.name for part in left)
             log("warning", f"Can't remove {names}; this is retried at the next rewrite or startup")
-        if left != history:
-            changed = self.manifest.with_history(left)
+        if left != obsolete:
+            changed = self.manifest.with_obsolete(left)
             try:
                 # The previous manifest would do as well, so clients need not wait for more syncs.
                 changed.replace_file(folder, self.filename)

@@ -66,7 +66,7 @@ class AofManager:
         self.stopped_at = ""  # where the AOF on disk ends, if it has been switched off
         self.feed.write = saver.space.write
         engine.config.subscribe(("appendonly",), self._switch)
-        engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_history)
+        engine.config.subscribe(("aof-disable-auto-gc",), self.files.delete_obsolete)
         engine.config.subscribe(("dir",), self._move)
         engine.on_data_replaced.append(self._restart)
 
@@ -194,7 +194,7 @@ class AofManager:
         except ManifestError as error:
             raise AofError(str(error)) from error
         log("notice", f"{'Creating' if is_new else 'Opening'} AOF incr file {name} on server start")
-        files.delete_history()
+        files.delete_obsolete()
         self._set_state(ON)
 
     # On and off

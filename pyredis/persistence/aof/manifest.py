@@ -1,7 +1,7 @@
 """The manifest of a multi-part AOF: the list of its files, in load order.
 
 The *base* file is a snapshot of the dataset, in RDB format or as commands. The *incremental* files
-(increments) hold the commands executed since then and have increasing sequence numbers. *History*
+(increments) hold the commands executed since then and have increasing sequence numbers. *Obsolete*
 files were made obsolete by a rewrite and await deletion. The manifest has one line per file:
 
     file appendonly.aof.2.base.rdb seq 2 type b
@@ -17,8 +17,8 @@ either the old or the new manifest always exists in full. It also fsyncs the dir
 so that a manifest cannot survive a power failure without the files it lists.
 
 Modeled on Redis 7's ``aofManifest``. Differs from Redis: Redis fsyncs the directory only
-afterwards. Redis also ignores history files when assigning sequence numbers, so after a crash a new
-incremental file can get the name of an old one that is still to be deleted.
+afterwards. Redis also ignores obsolete files when assigning sequence numbers, so after a crash a
+new incremental file can get the name of an old one that is still to be deleted.
 """
 
 import contextlib
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 BASE: Final = "b"
 INCREMENT: Final = "i"
-HISTORY: Final = "h"
+OBSOLETE: Final = "h"  # Redis calls an obsolete file a history file.
 SUFFIX: Final = ".manifest"
 _LINE_MAX_BYTES: Final = 1024
 _BANNER: Final = "*** FATAL AOF MANIFEST FILE ERROR ***"
@@ -52,7 +52,7 @@ class ManifestSyncError(ManifestError):
 
 
 class AofFile(NamedTuple):
-    """One AOF file: its name, sequence number and kind (``BASE``, ``INCREMENT`` or ``HISTORY``)."""
+    """One AOF file, with its sequence number and kind (``BASE``, ``INCREMENT`` or ``OBSOLETE``)."""
 
     name: str
     seq: int
@@ -75,7 +75,7 @@ class Manifest(NamedTuple):
 
     base: AofFile | None = None
     increments: tuple[AofFile, ...] = ()
-    history: tuple[AofFile, ...] = ()
+    obsolete: tuple[AofFile, ...] = ()
     base_seq: int = 0
     increment_seq: int = 0
 
@@ -97,14 +97,14 @@ class Manifest(NamedTuple):
     # Changes
 
     def with_base(self, filename: str, suffix: str) -> Manifest:
-        """Return a copy with a new base file. The previous base becomes a history file.
+        """Return a copy with a new base file. The previous base becomes an obsolete file.
 
         ``suffix`` is "rdb" or "aof".
         """
         seq = self.base_seq + 1
         base = AofFile(f"{filename}.{seq}.base.{suffix}", seq, BASE)
-        old = (self.base._replace(kind=HISTORY),) if self.base else ()
-        return self._replace(base=base, base_seq=seq, history=old + self.history)
+        old = (self.base._replace(kind=OBSOLETE),) if self.base else ()
+        return self._replace(base=base, base_seq=seq, obsolete=old + self.obsolete)
 
     def with_legacy_file(self, filename: str) -> Manifest:
         """Return a manifest whose only file is a single-file AOF from before Redis 7, as base."""
@@ -117,24 +117,24 @@ class Manifest(NamedTuple):
         return self._replace(increments=(*self.increments, part), increment_seq=seq)
 
     def rewritten(self, keep: int) -> Manifest:
-        """Return a copy in which all but the last ``keep`` incremental files are history files.
+        """Return a copy in which all but the last ``keep`` incremental files are obsolete.
 
         This is used after a rewrite, when the new base file contains their data.
         """
         cut = len(self.increments) - keep
-        old = tuple(part._replace(kind=HISTORY) for part in reversed(self.increments[:cut]))
-        return self._replace(increments=self.increments[cut:], history=old + self.history)
+        old = tuple(part._replace(kind=OBSOLETE) for part in reversed(self.increments[:cut]))
+        return self._replace(increments=self.increments[cut:], obsolete=old + self.obsolete)
 
-    def with_history(self, left: tuple[AofFile, ...]) -> Manifest:
-        """Return a copy whose history files are exactly ``left``."""
-        return self._replace(history=left)
+    def with_obsolete(self, left: tuple[AofFile, ...]) -> Manifest:
+        """Return a copy whose obsolete files are exactly ``left``."""
+        return self._replace(obsolete=left)
 
     # The file
 
     def encode(self) -> bytes:
-        """Return the contents of the manifest file: base, history, then incremental files."""
+        """Return the contents of the manifest file: base, obsolete, then incremental files."""
         base = (self.base,) if self.base else ()
-        text = "".join(part.line() for part in (*base, *self.history, *self.increments))
+        text = "".join(part.line() for part in (*base, *self.obsolete, *self.increments))
         return text.encode("utf-8", "surrogateescape")
 
     def store(self, disk: Disk, filename: str) -> None:
@@ -214,7 +214,7 @@ def decode(data: bytes) -> Manifest:
         raise ManifestError(_BANNER, "Found an empty AOF manifest")
     base: AofFile | None = None
     increments: list[AofFile] = []
-    history: list[AofFile] = []
+    obsolete: list[AofFile] = []
     for number, raw in _lines(data):
         line = raw.strip(b" \t\r\n")
         try:
@@ -223,8 +223,8 @@ def decode(data: bytes) -> Manifest:
                 if base is not None:
                     raise ValueError("Found duplicate base file information")
                 base = part
-            elif part.kind == HISTORY:
-                history.append(part)
+            elif part.kind == OBSOLETE:
+                obsolete.append(part)
             elif part.kind == INCREMENT:
                 if part.seq <= (increments[-1].seq if increments else 0):
                     raise ValueError("Found a non-monotonic sequence number")
@@ -239,10 +239,10 @@ def decode(data: bytes) -> Manifest:
                 f">>> '{shown}'",
                 str(error),
             ) from error
-    # Differs from Redis: history files count too. They may still exist, so a new file must not
+    # Differs from Redis: obsolete files count too. They may still exist, so a new file must not
     # reuse their names.
-    base_seqs = [part.seq for part in history if ".base." in part.name]
-    increment_seqs = [part.seq for part in history if ".incr." in part.name]
+    base_seqs = [part.seq for part in obsolete if ".base." in part.name]
+    increment_seqs = [part.seq for part in obsolete if ".incr." in part.name]
     if base is not None:
         base_seqs.append(base.seq)
     if increments:
@@ -250,7 +250,7 @@ def decode(data: bytes) -> Manifest:
     return Manifest(
         base,
         tuple(increments),
-        tuple(history),
+        tuple(obsolete),
         base_seq=max(base_seqs, default=0),
         increment_seq=max(increment_seqs, default=0),
     )

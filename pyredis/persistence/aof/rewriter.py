@@ -4,8 +4,8 @@
 2. Open a new incremental file, add it to the manifest, and append further commands to it.
 3. Fork a child, which writes the dataset to a temporary file.
 4. When the child succeeds, update the manifest once: its file becomes the base, and all files
-   before the new incremental file become history files.
-5. Delete the history files.
+   before the new incremental file become obsolete.
+5. Delete the obsolete files.
 
 After a failure at any step, the files in the manifest still contain the whole dataset, although
 there may be more of them. After three consecutive failures, retries back off exponentially: 1, 2,
@@ -245,7 +245,7 @@ class AofRewriter:
                 raise AofError(f"Fail to write the AOF file: {error.strerror}") from error
             raise
         manager.on_rewritten(base)
-        files.delete_history()
+        files.delete_obsolete()
 
     # Stopping
 

@@ -78,7 +78,7 @@ class Snapshots:
             needed_after = self._needed_after.get(peer, index)
             if limit_index <= needed_after < index:
                 index = needed_after
-        log.trim(max(index, 1))  # An empty member is to get the snapshot, and not all of history.
+        log.trim(max(index, 1))  # An empty member is to get the snapshot, not the entire log.
 
     # On the leader
 
