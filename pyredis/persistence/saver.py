@@ -305,15 +305,15 @@ class Saver:
         """Return the currently configured RDB location. Raises Error if the server has no disk."""
         return RdbFile(*self._need_disk().fixed().resolve(self.engine.config.dbfilename))
 
-    def remove_sync_file(self, origin: str, file: RdbFile) -> None:
+    def remove_sync_file(self, description: str, file: RdbFile) -> None:
         """Delete an RDB file that was created only for replication, if rdb-del-sync-files is set.
 
-        The file is kept if save points or the AOF are enabled. ``origin`` describes it in the log.
+        The file is kept if save points or the AOF are enabled. ``description`` is for the log.
         """
         config = self.engine.config
         if not config.rdb_del_sync_files or config.save or config.appendonly:
             return
-        self.engine.log("notice", f"Removing the RDB file {origin}: persistence is disabled.")
+        self.engine.log("notice", f"Removing the RDB file {description}: persistence is disabled.")
         with contextlib.suppress(OSError):
             file.disk.remove(file.name)
             self.on_removed()

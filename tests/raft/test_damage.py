@@ -7,7 +7,7 @@ import pytest
 from pyredis.lab.nodes.node import ProcessState
 from pyredis.lab.raft.log_tree import LogTree, MemberLog
 from pyredis.lab.raft.process import SimRaftNode
-from pyredis.raft.extensions.forks import TERMS_KEPT, Origins
+from pyredis.raft.extensions.forks import TERMS_KEPT, Lineages
 from pyredis.raft.log import Log
 from pyredis.raft.messages import Entry
 from pyredis.raft.server import scrubbing
@@ -193,17 +193,17 @@ def test_a_ttl_follows_the_clock_of_the_current_leader(rig: Rig) -> None:
 
 def test_a_lineage_outlives_snapshots_and_is_bounded() -> None:
     log = Log()
-    origins = Origins(log)
+    lineages = Lineages(log)
     for term in range(1, TERMS_KEPT + 2):
         log.append(Entry(term, b"opening"))
         log.append(Entry(term, b"write"))
-    lineage = origins.lineage()
+    lineage = lineages.lineage()
     assert [each.log_index for each in lineage] == list(range(3, log.last_index, 2))
     for index in (7, 10, log.last_index):
-        origins.before_compaction(index, log.term_at(index))
+        lineages.before_compaction(index, log.term_at(index))
         log.compact(index, log.term_at(index))
         log.trim(index)
-        assert origins.lineage() == lineage
+        assert lineages.lineage() == lineage
 
 
 @pytest.mark.parametrize("text", [b"1:1", b"1:1:-1", b"1:1:1," * TERMS_KEPT + b"1:1:1"], ids=len)

@@ -33,21 +33,22 @@ _COST: Final = "For each member that moves, logarithmic in the sizes of both sor
 class _Move:
     """The two keys of a move. The constructor looks them up, and raises WRONGTYPE."""
 
-    __slots__ = ("ctx", "destination", "origin", "source", "target")
+    __slots__ = ("ctx", "destination", "source", "source_zset", "target")
 
     def __init__(self, ctx: Context, source: bytes, destination: bytes) -> None:
         self.ctx = ctx
         self.source = source
         self.destination = destination
-        origin = ctx.db.write_as(source, ZSet)
-        self.target = None if origin is None else ctx.db.write_as(destination, ZSet)
-        self.origin = None if origin is self.target else origin  # None if nothing can move
+        source_zset = ctx.db.write_as(source, ZSet)
+        self.target = None if source_zset is None else ctx.db.write_as(destination, ZSet)
+        # This is None if nothing can move.
+        self.source_zset = None if source_zset is self.target else source_zset
 
     def pop(self, count: int, *, highest: bool) -> Reply:
         """Move up to ``count`` members from one end."""
-        if self.origin is None:
+        if self.source_zset is None:
             return NULL_ARRAY
-        entries = self.origin.pop_many(highest, count)
+        entries = self.source_zset.pop_many(highest, count)
         return self.finish(entries, POPPED[highest], len(entries))
 
     def finish(self, entries: Sequence[Entry], event: str, expected: int) -> Reply:
@@ -55,12 +56,12 @@ class _Move:
 
         The ``expected`` number of entries decides the encoding of a new destination.
         """
-        if self.origin is None or not entries:
+        if self.source_zset is None or not entries:
             return NULL_ARRAY
         target = self.target
         if target is None:
             target = create(self.ctx, self.destination, entries[0][1], expected)
-        removed(self.ctx.db, self.source, self.origin, event, len(entries))
+        removed(self.ctx.db, self.source, self.source_zset, event, len(entries))
         receive(self.ctx, self.destination, target, entries)
         return [[member, score] for score, member in entries]
 
@@ -84,10 +85,10 @@ def zmove(ctx: Context, source: bytes, destination: bytes, which: bytes, *more: 
         raise Error("ERR wrong number of arguments for 'zmove' command")
     scores, count = score_range(more[0], more[1]), _count(more[2:], INT64_MAX)
     move = _Move(ctx, source, destination)
-    if move.origin is None:
+    if move.source_zset is None:
         return NULL_ARRAY
-    start, stop = move.origin.score_bounds(*scores)
-    entries = move.origin.remove_rank_range(start, min(stop, start + count))
+    start, stop = move.source_zset.score_bounds(*scores)
+    entries = move.source_zset.remove_rank_range(start, min(stop, start + count))
     return move.finish(entries, "zrem", len(entries))
 
 
@@ -109,7 +110,7 @@ def bzmove(ctx: Context, source: bytes, destination: bytes, *args: bytes) -> Rep
     move = _Move(ctx, source, destination)
     if source == destination:
         return NULL_ARRAY
-    if move.origin is None:
+    if move.source_zset is None:
         return Block((source,), deadline_ms, NULL_ARRAY, ZSet)
     ctx.propagate(b"ZMOVE", source, destination, which, *more)
     return move.pop(count, highest=highest)
@@ -147,17 +148,17 @@ def zmovemember(ctx: Context, source: bytes, destination: bytes, *args: bytes) -
     """
     condition, members = _parse_members(args)
     move = _Move(ctx, source, destination)
-    origin = move.origin
-    if origin is None:
+    source_zset = move.source_zset
+    if source_zset is None:
         return NULL_ARRAY
-    expected = min(len(members), len(origin))
+    expected = min(len(members), len(source_zset))
     present = () if move.target is None else move.target.scores
     entries: list[Entry] = []
     for member in members:
         is_unmet = condition == (b"NX" if member in present else b"XX")
-        if member in origin.scores and not is_unmet:
-            entries.append((origin.scores[member], member))
-            origin.remove(member)
+        if member in source_zset.scores and not is_unmet:
+            entries.append((source_zset.scores[member], member))
+            source_zset.remove(member)
     return move.finish(entries, "zrem", expected)
 
 

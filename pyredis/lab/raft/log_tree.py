@@ -69,7 +69,7 @@ class LogTree:
         def matching_openings(path: list[Vertex]) -> int:
             return sum(
                 zlib.crc32(path[opening.log_index].entry.command) == opening.checksum
-                for opening in storage.origins.of_snapshot
+                for opening in storage.lineages.of_snapshot
             )
 
         # There are several only if the term has had two leaders.

@@ -41,7 +41,7 @@ class ForkError(Exception):
     """Another member's log is on another branch. The message says where they differ."""
 
 
-class Origins:
+class Lineages:
     """The lineage of one member's log, including the part that its snapshot has replaced."""
 
     def __init__(self, log: Log, of_snapshot: Lineage = ()) -> None:
@@ -71,9 +71,9 @@ class Origins:
 class ForkGuard:
     """Examines the requests of leaders and candidates, before the rules get them."""
 
-    def __init__(self, raft: Raft, origins: Origins) -> None:
+    def __init__(self, raft: Raft, lineages: Lineages) -> None:
         self._raft = raft
-        self._origins = origins
+        self._lineages = lineages
         self._leader_term = 0  # of the last leader that was admitted
         self._leader_id = ""
 
@@ -89,7 +89,7 @@ class ForkGuard:
         self._check_commits(lineage)
         if terms := self._terms_with_two_leaders(lineage):
             raise ForkError(f"has the entries of another leader of term {terms[0]}")
-        self._origins.of_leader = lineage
+        self._lineages.of_leader = lineage
         self._leader_term = request.term
         self._leader_id = request.leader_id
 
@@ -104,7 +104,7 @@ class ForkGuard:
 
     def _check_commits(self, lineage: Lineage) -> None:
         index = self._raft.commit_index
-        own = _opening_before(self._origins.lineage(), index)
+        own = _opening_before(self._lineages.lineage(), index)
         other = _opening_before(lineage, index)
         if own and other and own != other:
             raise ForkError(f"lacks entry {index} of term {own.term}, which is committed")
@@ -114,7 +114,7 @@ class ForkGuard:
         return has_other or request.term in self._terms_with_two_leaders(lineage)
 
     def _terms_with_two_leaders(self, lineage: Lineage) -> list[int]:
-        own = {opening.term: opening for opening in self._origins.lineage()}
+        own = {opening.term: opening for opening in self._lineages.lineage()}
         return [
             opening.term
             for opening in lineage

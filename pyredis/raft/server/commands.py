@@ -116,11 +116,11 @@ def hello(ctx: RaftContext, *words: bytes) -> Reply:
 
 
 @_declare("RAFT CALL", -5, "group type field [field ...]")
-def call(ctx: RaftContext, origin: bytes, name: bytes, *words: bytes) -> Reply:
+def call(ctx: RaftContext, group_and_lineage: bytes, name: bytes, *words: bytes) -> Reply:
     """Used between members: handles one of Raft's requests, and returns the reply."""
     if ctx.session.peer_gate is None:
         raise Error("ERR RAFT CALL is for a connection that has sent RAFT HELLO")
-    group_id, _, openings = origin.partition(b",")
+    group_id, _, openings = group_and_lineage.partition(b",")
     try:
         lineage = lineage_of(openings) if openings else ()
         request = message_of(REQUEST_TYPES[name], words)

@@ -30,7 +30,7 @@ from pyredis.base.timers import NEVER
 from pyredis.config.config import encode
 from pyredis.protocol.client.replies import Failure, Push, ReplyReader
 from pyredis.protocol.resp import encode_command
-from pyredis.raft.extensions.forks import TERMS_KEPT, Lineage, Opening, Origins
+from pyredis.raft.extensions.forks import TERMS_KEPT, Lineage, Lineages, Opening
 from pyredis.raft.messages import (
     REPLY_TYPES,
     AppendEntries,
@@ -153,14 +153,14 @@ class Link:
         self,
         engine: Engine,
         machine: Machine,
-        origins: Origins,
+        lineages: Lineages,
         peer: str,
         actions: list[net.Action],
     ) -> None:
         """``actions`` is where the link actions are put, for the end of the batch."""
         self._engine = engine
         self._machine = machine
-        self._origins = origins
+        self._lineages = lineages
         # This is the term in which this connection has carried the lineage of a leader.
         self._introduced_term = 0
         self.peer = peer
@@ -264,8 +264,8 @@ class Link:
         if not self.error:  # A connection that keeps breaking may never last for a long request.
             request = self._machine.filled(self.peer, request)
         name = type(request).__name__.encode()
-        origin = group_id.encode() + self._lineage_for(request)
-        data = encode_command([b"RAFT", b"CALL", origin, name, *words_of(request)])
+        group_and_lineage = group_id.encode() + self._lineage_for(request)
+        data = encode_command([b"RAFT", b"CALL", group_and_lineage, name, *words_of(request)])
         self._actions.append(net.Send(self.number, data))
         self._in_flight = Call(request, self._machine.quorum.round)
         self._timeout_ms = self._after_timeout()
@@ -278,7 +278,7 @@ class Link:
             self._introduced_term = request.term
         elif not isinstance(request, PreVote | RequestVote):
             return b""
-        return b"".join(b",%d:%d:%d" % opening for opening in self._origins.lineage())
+        return b"".join(b",%d:%d:%d" % opening for opening in self._lineages.lineage())
 
     def login(self) -> list[bytes]:
         """Return the encoded commands that log in as a replica would, and introduce this member."""

@@ -81,12 +81,12 @@ class Service(StateMachineComponent):
         self.raft.commit_index = max(log.snapshot_index, min(notes.commit_index, log.last_index))
         self.machine = Machine(self.raft, storage, notes.is_recovered, engine.monotonic_ms)
         self.storage = storage
-        self._forks = ForkGuard(self.raft, storage.origins)
+        self._forks = ForkGuard(self.raft, storage.lineages)
         self.dataset = Dataset(node.saver, node.loader, storage)
         self.effects = Effects(engine)
         self.output = HeldOutput(engine)
         self.links = {
-            peer: Link(engine, self.machine, storage.origins, peer, self.link_actions)
+            peer: Link(engine, self.machine, storage.lineages, peer, self.link_actions)
             for peer in peers
         }
         interval_ms = self.machine.heartbeat_interval_ms

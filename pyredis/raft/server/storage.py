@@ -26,7 +26,7 @@ import msgpack
 from pyredis.data.codec.crc import crc64
 from pyredis.persistence.store import SYNC_INTERVAL_BYTES, StoreError, store
 from pyredis.raft.actions import Save
-from pyredis.raft.extensions.forks import Opening, Origins
+from pyredis.raft.extensions.forks import Lineages, Opening
 from pyredis.raft.log import Log
 from pyredis.raft.messages import Entry, InstallSnapshot
 from pyredis.raft.server.scrubbing import Scrubber, VerifiedInput
@@ -148,7 +148,7 @@ class Storage:
         self.current_term = 0
         self.voted_for: str | None = None
         self.log = Log()
-        self.origins = Origins(self.log)
+        self.lineages = Lineages(self.log)
         self.scrubber = Scrubber(self.open_snapshot)
         self.snapshot_damage = ""  # why the snapshot cannot be read, if that has been noticed
         self.notes = Notes()
@@ -189,7 +189,7 @@ class Storage:
         if snapshot_index and not self.folder.exists(snapshot_name(snapshot_index)):
             raise FolderError(f"the log needs {snapshot_name(snapshot_index)}, which is missing")
         self.log = Log(snapshot_index, snapshot_term)
-        self.origins = Origins(self.log, tuple(map(Opening._make, openings)))
+        self.lineages = Lineages(self.log, tuple(map(Opening._make, openings)))
         self._measure_snapshot()
         for notes, saves in records:
             self.notes = Notes(*notes)
@@ -257,7 +257,7 @@ class Storage:
     def _write_anew(self, notes: Notes) -> None:
         """Replace the log file. At a start, this also syncs what a killed process has not."""
         log = self.log
-        snapshot = log.snapshot_index, log.snapshot_term, *self.origins.of_snapshot
+        snapshot = log.snapshot_index, log.snapshot_term, *self.lineages.of_snapshot
         header = _frame((_FORMAT, self.me, self.members, *snapshot), 0)
         first_index = log.snapshot_index + 1
         entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
@@ -350,7 +350,7 @@ class Storage:
 
     def adopt(self, index: int, term: int) -> None:
         """Drop the entries that a durable snapshot replaces. The next ``flush`` records that."""
-        self.origins.before_compaction(index, term)
+        self.lineages.before_compaction(index, term)
         self.snapshot_damage = ""
         self.log.compact(index, term)
         self._measure_snapshot()
