@@ -65,7 +65,7 @@ def clusterscan(ctx: ClusterContext, cursor: bytes, *args: bytes) -> Reply:
         return [_cursor(origin, wanted, 0), []]
     position = int(parts[2]) if parts[1] == origin else 0
     end = SLOTS if wanted is None else wanted + 1
-    ours = ctx.node.service.cluster.myself.shard.slots
+    own_slots = ctx.node.service.cluster.myself.shard.slots
     found: list[bytes] = []
     while True:
         position, page = _scan_slot(ctx.db, slot, position, options.count)
@@ -73,7 +73,7 @@ def clusterscan(ctx: ClusterContext, cursor: bytes, *args: bytes) -> Reply:
         if position:  # The slot has more keys.
             break
         slot += 1
-        if slot == end or len(found) >= options.count or not contains(ours, slot):
+        if slot == end or len(found) >= options.count or not contains(own_slots, slot):
             break
     following = START if slot == end else _cursor(origin, slot, position)
     return [following, _select(ctx, found, options)]

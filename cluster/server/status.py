@@ -278,21 +278,21 @@ def slot_stats(
         first, last = slot_number(arguments[1]), slot_number(arguments[2])
         if first > last:
             raise Error(f"ERR Start slot number {first} is greater than end slot number {last}")
-        return _stats(metrics, list(slots.members(slots.span(first, last) & _ours(cluster))))
+        return _stats(metrics, list(slots.members(slots.span(first, last) & _own_slots(cluster))))
     if word == b"ORDERBY" and len(arguments) >= 2:
         metric = metrics.get(arguments[1].lower())
         if metric is None:
             raise Error("ERR Unrecognized sort metric for ORDERBY.")
         limit, is_ascending = _order(arguments)
         # The sort is stable, so slots with equal values stay in ascending order.
-        chosen = sorted(slots.members(_ours(cluster)), key=metric, reverse=not is_ascending)
+        chosen = sorted(slots.members(_own_slots(cluster)), key=metric, reverse=not is_ascending)
         return _stats(metrics, chosen[:limit])
     raise Error(
         "ERR unknown subcommand or wrong number of arguments for 'SLOT-STATS'. Try CLUSTER HELP."
     )
 
 
-def _ours(cluster: Cluster) -> int:
+def _own_slots(cluster: Cluster) -> int:
     return cluster.myself.shard.slots
 
 

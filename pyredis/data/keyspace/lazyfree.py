@@ -192,10 +192,10 @@ def _containers(value: Any, depth: int = _PARTS_DEPTH) -> Iterator[Any]:
             yield value
         for attribute in vars(value).values():
             yield from _containers(attribute, depth)
-    elif depth and (kind in BY_CLASS or _is_ours(kind)):
+    elif depth and (kind in BY_CLASS or _is_pyredis_class(kind)):
         for attribute in get_referents(value):
             yield from _containers(attribute, depth - 1)
 
 
-def _is_ours(kind: type) -> bool:
+def _is_pyredis_class(kind: type) -> bool:
     return kind.__module__.startswith(_OWN_PACKAGES) or issubclass(kind, KeyIndex)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
 
 CHUNK_BYTES: Final = 1 << 18
-_WHOLE: Final = b"#POS:"
+_POSITION: Final = b"#POS:"
 _OFFSET: Final = b"#AT:"
 _LINE: Final = re.compile(rb"#POS:([\w:@]+)\r\n|#AT:(\d{1,19})\r\n")
 _LINE_MAX_BYTES: Final = 1024
@@ -77,7 +77,7 @@ class PositionNotes:
 
 def annotation(position: Position) -> bytes:
     """Return the annotation that has a complete position."""
-    return b"%b%b\r\n" % (_WHOLE, str(position).encode())
+    return b"%b%b\r\n" % (_POSITION, str(position).encode())
 
 
 def stream_annotation(fields: Mapping[str, object]) -> bytes:
@@ -116,7 +116,7 @@ def scan(disk: Disk, name: str) -> tuple[Position | None, bool]:
         while chunk := file.read(CHUNK_BYTES):
             data = data[-_LINE_MAX_BYTES:] + chunk
             end = len(data) - len(chunk) - 1
-            for start in sorted(_last_line(data, prefix) for prefix in (_WHOLE, _OFFSET)):
+            for start in sorted(_last_line(data, prefix) for prefix in (_POSITION, _OFFSET)):
                 if start and (found := noted(position, data, start)):
                     position, end = found, start
                     has_more = False

@@ -114,8 +114,8 @@ def _payload(data: bytes, offset: int) -> bytes | None:
         return None
     mark, length, checksum = _FRAME.unpack_from(data, offset)
     payload = data[start : start + length] if mark == _MARK else b""
-    is_whole = len(payload) == length > 0
-    return payload if is_whole and zlib.crc32(payload, offset & 0xFFFFFFFF) == checksum else None
+    is_complete = len(payload) == length > 0
+    return payload if is_complete and zlib.crc32(payload, offset & 0xFFFFFFFF) == checksum else None
 
 
 def read_records(data: bytes) -> tuple[list[Any], int]:
