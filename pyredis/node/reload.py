@@ -83,7 +83,7 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
     dbs = node.engine.ks.dbs
     restore_functions = loader.functions.undo()
     indexes = loader.indexes.saved()
-    engine.own_writes.begin_stream()  # replaying the AOF is not a local write
+    engine.local_writes.begin_stream()  # replaying the AOF is not a local write
     contents = [db.clear() for db in dbs]
     try:
         aof.feed.flush_and_sync()
@@ -106,5 +106,5 @@ def _replay_aof(node: DataNode, folder: Disk) -> None:
             engine.log("warning", line)
         raise Error("ERR Error trying to load the AOF files, check server logs.") from error
     finally:
-        engine.own_writes.end_stream()
+        engine.local_writes.end_stream()
         loader.set_loading(None)

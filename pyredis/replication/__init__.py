@@ -40,5 +40,5 @@ In reading order, of which the first four files are the algorithm:
     local_expiry.py          expiration of keys whose TTL was set on a writable replica
     role.py                  ``Replication``, which connects these and changes the server's role
 
-``data/keyspace/own_writes.py`` detects writes on a replica that did not come from its primary.
+``data/keyspace/local_writes.py`` detects writes on a replica that did not come from its primary.
 """

@@ -136,8 +136,8 @@ class SnapshotReceiver:
         saved = read_saved_history(dataset.aux)
         replication.stream.db_index = saved.stream_db
         replication.divergence.on_sync_loaded()
-        replication.own_writes.reset()
-        replication.own_writes.found = saved.is_present and not saved.is_valid
+        replication.local_writes.reset()
+        replication.local_writes.found = saved.is_present and not saved.is_valid
         primary.ensure_backlog()
         primary.force_select()
         assert self.snapshot is not None

@@ -70,7 +70,7 @@ class ServerHandshakeContext:
         ("?", -1) requests a full synchronization.
         """
         replication, history = self._replication, self._replication.history
-        if replication.own_writes.exist() and self._config.replica_read_only:
+        if replication.local_writes.exist() and self._config.replica_read_only:
             return "?", NO_OFFSET  # a full sync discards the local writes
         if replication.divergence.is_detected and replication.has_history:
             return history.replid, 0  # No backlog holds byte 0.

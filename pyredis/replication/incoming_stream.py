@@ -122,7 +122,7 @@ class IncomingStream:
     def _feed(self, session: Session, deadline_ns: int) -> None:
         """Give the postponed bytes to the engine, until the deadline or an error."""
         engine = self._engine
-        engine.own_writes.begin_stream()
+        engine.local_writes.begin_stream()
         engine.ks.ignore_expiry = True  # Only the primary decides when a key has expired.
         engine.budget.stream_end_ns = deadline_ns
         try:
@@ -136,7 +136,7 @@ class IncomingStream:
         finally:
             engine.budget.stream_end_ns = NO_DEADLINE_NS
             engine.ks.ignore_expiry = False
-            engine.own_writes.end_stream()
+            engine.local_writes.end_stream()
         self._discard_replies(session)
 
     def _feed_piece(self, session: Session) -> None:

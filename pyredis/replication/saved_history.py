@@ -3,7 +3,7 @@
 It is kept in the same auxiliary fields as in Redis: ``repl-stream-db`` is the database that the
 replication stream has selected, ``repl-id`` and ``repl-offset`` are the replication ID and offset.
 These two are omitted if the dataset holds writes that the offset does not cover: a replica's local
-writes (``pyredis/data/keyspace/own_writes.py``), or writes not yet propagated because the file is
+writes (``pyredis/data/keyspace/local_writes.py``), or writes not yet propagated because the file is
 saved in the middle of a transaction.
 """
 

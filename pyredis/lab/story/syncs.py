@@ -187,7 +187,7 @@ def _handicap(node: SimDataNode) -> str:
     """Return what keeps a replica from resuming its primary's stream, or ""."""
     replication = node.parts.replication
     config = node.engine.config
-    if replication.own_writes.exist() and config.replica_read_only:
+    if replication.local_writes.exist() and config.replica_read_only:
         return f"{node.name} has writes that are not from its primary"
     if replication.divergence.is_detected:
         return f"a command of the primary has failed on {node.name}"

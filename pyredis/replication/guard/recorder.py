@@ -66,7 +66,7 @@ class Recorder:
         replication = self._replication
         if not self._engine.config.startup_guard:
             return []
-        if not self._source or replication.own_writes.exist():
+        if not self._source or replication.local_writes.exist():
             return [f"{POSITION}={UNWRITTEN}"]
         return [f"{POSITION}={replication.saver.position()}"]
 

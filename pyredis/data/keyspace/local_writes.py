@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from pyredis.data.keyspace.keyspace import Keyspace
 
 
-class OwnWrites:
+class LocalWrites:
     """A detector of local writes on a replica. A primary has none: it propagates all its writes."""
 
     __slots__ = ("_known", "_ks", "_streams", "found")
