@@ -36,7 +36,7 @@ class CpuUse:
     user_main_thread_s: float = 0.0
 
 
-class Line(Protocol):
+class BlockingConnection(Protocol):
     """A blocking connection to another server. Every method may raise OSError."""
 
     def send(self, data: bytes) -> None:
@@ -103,7 +103,9 @@ class Host:
         """
         raise Error(_NO_PROCESS)
 
-    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
+    def dial(
+        self, host: str, port: int, timeout_ms: int, *, tls: bool = False
+    ) -> BlockingConnection:
         """Open a blocking connection to another server; ``timeout_ms`` applies to each operation.
 
         Raises LookupError if the host name is unknown, and OSError if the connection fails.

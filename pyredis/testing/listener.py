@@ -37,7 +37,7 @@ from pyredis.base.interfaces.machine import (
 )
 from pyredis.base.starting import importing, load
 from pyredis.base.system import sockets
-from pyredis.engine.host import Line
+from pyredis.engine.host import BlockingConnection
 from pyredis.protocol.resp import Error
 from pyredis.testing import current
 from pyredis.testing.channel import Channel, format_address
@@ -424,7 +424,9 @@ class SocketLinks(InProcessHost):
         node.after_batch = [self._perform_all]
         node.on_stop.append(self._close_all)
 
-    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
+    def dial(
+        self, host: str, port: int, timeout_ms: int, *, tls: bool = False
+    ) -> BlockingConnection:
         """Open a blocking connection. Raises LookupError for an unknown host, or OSError."""
         if tls:
             raise Error(f"ERR {_NO_TLS}")
@@ -438,8 +440,11 @@ class SocketLinks(InProcessHost):
             if isinstance(error, _socket.gaierror):
                 raise LookupError(host) from error
             raise
-        line: Line = load("pyredis.server.process.host").TcpLine(sock, step_s)  # rarely needed
-        return line
+        # The module is rarely needed.
+        connection: BlockingConnection = load("pyredis.server.process.host").TcpConnection(
+            sock, step_s
+        )
+        return connection
 
     def _perform_all(self) -> None:
         for user in self._node.parts.link_users:

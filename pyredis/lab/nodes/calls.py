@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class BlockingCall:
-    """A blocking connection (``Line``) between two simulated hosts."""
+    """A ``BlockingConnection`` between two simulated hosts."""
 
     def __init__(self, caller: SimNode, host: str, port: int, timeout_ms: int) -> None:
         """Connect. Raises LookupError for an unknown host, and OSError on a timeout or refusal."""

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from pyredis.engine.host import Crash, Host, Line
+from pyredis.engine.host import BlockingConnection, Crash, Host
 from pyredis.lab.world.world import US_PER_MS, US_PER_S
 
 
@@ -25,7 +25,7 @@ class SimHost(Host):
         self,
         process_id: int,
         hold: Callable[[int], None],
-        dial: Callable[[str, int, int], Line],
+        dial: Callable[[str, int, int], BlockingConnection],
     ) -> None:
         """``hold`` blocks the process for some µs; ``dial`` connects to a server."""
         self.process_id = process_id
@@ -44,7 +44,9 @@ class SimHost(Host):
         """Suspend the process."""
         self._hold(round(duration_s * US_PER_S))
 
-    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> Line:
+    def dial(
+        self, host: str, port: int, timeout_ms: int, *, tls: bool = False
+    ) -> BlockingConnection:
         """Connect to another server, blocking. TLS is not simulated. Raises OSError."""
         return self._dial(host, port, timeout_ms)
 

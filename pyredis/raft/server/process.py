@@ -15,7 +15,7 @@ from pyredis.raft.server.node import RaftKind, RaftNode
 from pyredis.raft.server.storage import LOCK
 from pyredis.server.data_node import DataServer
 from pyredis.server.metrics.samples import Sample
-from pyredis.server.process.host import TcpLine
+from pyredis.server.process.host import TcpConnection
 
 if TYPE_CHECKING:
     import asyncio
@@ -66,7 +66,7 @@ class KeepaliveThread(threading.Thread):
         self._link = link
         self._tls = tls
         self._loop = loop
-        self._connection: TcpLine | None = None
+        self._connection: TcpConnection | None = None
         self.own_cpu_s = 0.0
         self._loop_cpu_s = 0.0  # when the loop was last seen to compute
 
@@ -114,7 +114,7 @@ class KeepaliveThread(threading.Thread):
             self._connection.close()
             self._connection = None
 
-    def _connect(self) -> TcpLine:
+    def _connect(self) -> TcpConnection:
         """Open a connection like that of the link. Raises OSError."""
         config = self._node.engine.config
         # If an old connection is dead, there must be time left for a new one.
@@ -122,7 +122,9 @@ class KeepaliveThread(threading.Thread):
         source = (config.bind_source_addr, 0) if config.bind_source_addr else None
         sock = socket.create_connection((self._link.last_host, self._link.port), timeout_s, source)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        return TcpLine(self._tls.wrap_client(sock) if config.tls_replication else sock, timeout_s)
+        return TcpConnection(
+            self._tls.wrap_client(sock) if config.tls_replication else sock, timeout_s
+        )
 
 
 class RaftServer(DataServer):

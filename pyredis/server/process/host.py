@@ -17,7 +17,7 @@ from pyredis.engine.host import CpuUse, Crash, Host, MemoryUse
 _STEP_BYTES = 1 << 16
 
 
-class TcpLine:
+class TcpConnection:
     """A blocking, line-oriented connection to another server.
 
     No client is served while it blocks, so the peer must make steady progress: it has ``step_s``
@@ -124,7 +124,7 @@ class ProcessHost(Host):
         """Block the server for ``duration_s`` seconds."""
         time.sleep(max(0.0, duration_s))
 
-    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> TcpLine:
+    def dial(self, host: str, port: int, timeout_ms: int, *, tls: bool = False) -> TcpConnection:
         """Connect by TCP, and complete the TLS handshake if ``tls`` is set.
 
         Raises LookupError for an unknown host, OSError if connection or handshake fails.
@@ -138,11 +138,11 @@ class ProcessHost(Host):
         # runs so many MIGRATEs in that time that no port would be left.
         sockets.reset_on_close(connection)
         if not tls:
-            return TcpLine(connection, step_s)
+            return TcpConnection(connection, step_s)
         with connection:  # the TLS socket takes over the descriptor
             # The request follows the last handshake message at once; Nagle would delay it.
             connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return TcpLine(self._secure(connection), step_s)
+            return TcpConnection(self._secure(connection), step_s)
 
     def crash(self, how: Crash) -> None:
         """Log a crash report and terminate.

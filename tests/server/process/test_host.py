@@ -19,7 +19,7 @@ from pyredis.base.system import limits, private_socket, processes, sockets
 from pyredis.base.system.watchdog import Watchdog
 from pyredis.config.config import Config, ConfigError
 from pyredis.server.process import process
-from pyredis.server.process.host import ProcessHost, TcpLine
+from pyredis.server.process.host import ProcessHost, TcpConnection
 from pyredis.server.process.programs import Programs
 from tests.support.systems import unix_module
 
@@ -103,7 +103,7 @@ def test_a_restart_waits_and_starts_where_the_first_process_did(
 def test_a_peer_has_one_step_of_time_for_each_64_kb_and_each_line() -> None:
     sock, sent = MagicMock(), []
     sock.sendall = lambda view: sent.append(len(view))
-    line = TcpLine(sock, 3)
+    line = TcpConnection(sock, 3)
     line.send(bytes(65537))
     assert (sent, sock.settimeout.mock_calls) == ([65536, 1], [call(3)])
     sock.recv.side_effect = [b"\r\n+OK\r", b"\n", b"x" * 65536, b"\r\n", b"x" * 65537]
@@ -113,7 +113,7 @@ def test_a_peer_has_one_step_of_time_for_each_64_kb_and_each_line() -> None:
     sock.reset_mock()
     sock.recv.side_effect = lambda size: b"x"
     with patch("time.monotonic", side_effect=range(9)), pytest.raises(TimeoutError):
-        TcpLine(sock, 3).read_line()
+        TcpConnection(sock, 3).read_line()
     assert sock.settimeout.mock_calls == [call(2), call(1)]
 
 
