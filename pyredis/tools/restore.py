@@ -102,11 +102,11 @@ def _caveats(storage: Storage) -> Iterator[str]:
     if len(storage.members) > 1:
         yield "Possibly missing: acknowledged writes that had reached only the other members."
         yield "Of several survivors, use the one with the highest term, and then the highest entry."
-    if not storage.notes.is_recovered:
+    if not storage.metadata.is_recovered:
         yield "Probably missing: many more writes, since this member was still copying the data."
     if storage.torn_bytes:
         yield f"Missing: the writes in the last {storage.torn_bytes} bytes of {LOG}, which are bad."
-    commit_index = max(log.snapshot_index, storage.notes.commit_index)
+    commit_index = max(log.snapshot_index, storage.metadata.commit_index)
     if commit_index < log.last_index:
         yield f"Included: the writes after entry {commit_index}, whose clients may have no reply."
 

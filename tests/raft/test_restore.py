@@ -52,7 +52,7 @@ def append_uncommitted(member: str, command: bytes) -> None:
     storage = Storage.of_any_member(Directory(f"{member}/raft"))
     storage.log.append(Entry(storage.current_term, encode_command(command.split())))
     storage.add(Save(storage.current_term, None, *storage.log.take_changes()))
-    assert storage.flush(storage.notes)
+    assert storage.flush(storage.metadata)
     storage.close()
 
 

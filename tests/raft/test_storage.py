@@ -14,11 +14,11 @@ from pyredis.raft.actions import Save
 from pyredis.raft.log import Log
 from pyredis.raft.messages import Entry, InstallSnapshot
 from pyredis.raft.server.links import message_of, words_of
-from pyredis.raft.server.storage import FolderError, Notes, Storage
+from pyredis.raft.server.storage import FolderError, Metadata, Storage
 from pyredis.server.inmemory.disk import PowerCut, SimDisk
 
 MEMBERS = ("a:1", "b:1", "c:1")
-NOTES = Notes("group", is_recovered=True, commit_index=0)
+METADATA = Metadata("group", is_recovered=True, commit_index=0)
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -79,7 +79,7 @@ def work(storage: Storage, states: list[object]) -> None:
             storage.log.append(Entry(term, b"RAFT" * term))
         storage.add(Save(term, "b:1", *storage.log.take_changes()))
         states.append(state_of(storage))
-        assert storage.flush(NOTES)
+        assert storage.flush(METADATA)
         del states[:-1]
 
 
@@ -105,7 +105,7 @@ def test_other_members_are_refused_only_once_the_member_has_joined() -> None:
     disk, others = SimDisk(), (*MEMBERS[:2], "other:1")
     storage = opened(disk)
     storage.prepare()
-    assert storage.flush(Notes())
+    assert storage.flush(Metadata())
     assert Storage(disk.sub("raft"), MEMBERS[0], others).current_term == 0
     work(storage, [])
     with pytest.raises(FolderError, match="it belongs to a group"):
@@ -135,10 +135,10 @@ def test_a_failed_flush_is_repeated(action: str) -> None:
     work(storage, [])
     storage.add(Save(9, None, *storage.log.take_changes()))
     disk.faults[action] = 5
-    assert not storage.flush(NOTES)
+    assert not storage.flush(METADATA)
     assert storage.error == "Input/output error"
     disk.faults.clear()
-    assert storage.flush(NOTES)
+    assert storage.flush(METADATA)
     disk.power_cut(Random(1))
     assert state_of(opened(disk)) == state_of(storage)
 

@@ -296,7 +296,7 @@ def _can_take_part(member: SimRaftNode) -> bool:
     storage = member.service.storage
     has_good_disk = not storage.error and member.sync_us <= SLOW_US
     is_refused = any(link.is_refused for link in member.service.links.values())
-    return storage.notes.is_recovered and has_good_disk and not is_refused
+    return storage.metadata.is_recovered and has_good_disk and not is_refused
 
 
 def _running(members: list[SimRaftNode]) -> list[SimRaftNode]:

@@ -69,7 +69,7 @@ def _prefer_first(members: list[SimRaftNode]) -> None:
     """Let the first member win the first election, so that a scenario can name the leader."""
     if any(each.service.raft.current_term for each in members):
         return
-    if all(each.service.storage.notes.is_recovered for each in members):
+    if all(each.service.storage.metadata.is_recovered for each in members):
         members[0].time_out()
     else:
         members[0].world.after(_POLL_US, _prefer_first, members)

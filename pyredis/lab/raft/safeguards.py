@@ -110,10 +110,10 @@ def _has_role(raft: Raft, request_term: int, role: Role) -> bool:
     return raft.role is role
 
 
-def _append_without_sync(files: Storage, file: Output, notes: storage.Notes) -> None:
+def _append_without_sync(files: Storage, file: Output, metadata: storage.Metadata) -> None:
     """Write a record, and treat it as durable without an fsync."""
     file.truncate(files._synced_bytes)
-    file.write(storage._frame((notes, files._unsaved), files._synced_bytes))
+    file.write(storage._frame((metadata, files._unsaved), files._synced_bytes))
     files._synced_bytes = file.size
 
 
@@ -125,9 +125,9 @@ def _unchecked(data: bytes, offset: int) -> bytes | None:
     return data[start : start + storage._FRAME.unpack_from(data, offset)[1]]
 
 
-def _ignore_errors(files: Storage, notes: storage.Notes) -> bool:
+def _ignore_errors(files: Storage, metadata: storage.Metadata) -> bool:
     """Report success even if the log could not be written."""
-    _flush(files, notes)
+    _flush(files, metadata)
     files.error = ""
     return True
 

@@ -26,10 +26,10 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from pyredis.data.keyspace.unit import FeedKind
-from pyredis.persistence.aof.position import PositionNotes
+from pyredis.persistence.aof.position import PositionAnnotations
 from pyredis.persistence.aof.progress import Progress
 from pyredis.persistence.aof.stats import WriteStats
-from pyredis.persistence.aof.timestamps import TimestampNotes
+from pyredis.persistence.aof.timestamps import TimestampAnnotations
 from pyredis.protocol.resp import encode_command
 
 if TYPE_CHECKING:
@@ -63,8 +63,8 @@ class AofFeed:
         self.buffer: list[bytes] = []
         self.write: Callable[[Output, bytes], None] = lambda file, data: file.write(data)
         self._db = _NO_DB  # the database of the last SELECT
-        self._timestamps = TimestampNotes(engine.config)  # optional comment lines with the time
-        self.positions = PositionNotes()  # comment lines that say which writes the file has
+        self._timestamps = TimestampAnnotations(engine.config)  # optional lines with the time
+        self.positions = PositionAnnotations()  # comment lines that say which writes the file has
 
         self._policy = engine.config.appendfsync
         self._syncing: tuple[int, int] | None = None  # (size, offset) of the background fsync

@@ -34,7 +34,7 @@ _STREAM_FIELDS: Final = ("repl-stream-db", "repl-id", "repl-offset")  # as in a 
 STREAM: Final = b"#REPL:"
 
 
-class PositionNotes:
+class PositionAnnotations:
     """Adds the annotations to the file that is being written."""
 
     def __init__(self) -> None:

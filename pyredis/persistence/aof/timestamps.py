@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from pyredis.config.config import Config
 
 
-class TimestampNotes:
+class TimestampAnnotations:
     """Produces the timestamps of the AOF that is being written."""
 
     def __init__(self, config: Config) -> None:

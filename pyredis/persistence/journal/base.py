@@ -21,14 +21,14 @@ class Base:
     """A base that is about to be written, either by a child process or while clients wait."""
 
     def __init__(
-        self, saver: Saver, chain: Chain, after: str, state_id: str, notes: Mapping[str, str]
+        self, saver: Saver, chain: Chain, after: str, state_id: str, extra_fields: Mapping[str, str]
     ) -> None:
         """``after`` is the ID of the snapshot, and ``state_id`` is that of the data in memory."""
         self._saver = saver
         self._chain = chain
         self._disk, self._name = chain.snapshot.disk, files.base_name(chain.snapshot)
-        self._state_id, self._notes = state_id, notes
-        self._fields = {files.AFTER: after, NAME: state_id, **notes}
+        self._state_id, self._extra_fields = state_id, extra_fields
+        self._fields = {files.AFTER: after, NAME: state_id, **extra_fields}
 
     def write_in_background(self, on_end: Callable[[str], None]) -> None:
         """Write the base in a child process. The chain must have begun the segment that follows it.
@@ -70,7 +70,7 @@ class Base:
         chunks = self._saver.chunks(lambda keys: None, fields=self._fields)
         try:
             write_temporary(disk, temporary, chunks, space=space)
-            chain.add_segment(self._state_id, self._notes, space.write)
+            chain.add_segment(self._state_id, self._extra_fields, space.write)
             chain.sync()  # A base counts only with the segment that names it.
             disk.rename(temporary, self._name)
         except OSError:

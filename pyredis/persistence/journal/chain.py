@@ -97,12 +97,12 @@ class Chain:
     def add_segment(
         self,
         state_id: str,
-        notes: Mapping[str, str],
+        extra_fields: Mapping[str, str],
         write: Callable[[Output, bytes], None] = lambda file, data: file.write(data),
     ) -> None:
-        """Append the writes after ``state_id`` to a new segment with these ``notes``."""
+        """Append the writes after ``state_id`` to a new segment with these ``extra_fields``."""
         disk, name = self.snapshot.disk, files.next_segment_name(self.snapshot)
-        fields = {files.AFTER: state_id, **notes}
+        fields = {files.AFTER: state_id, **extra_fields}
         if self.segments:
             fields[files.PREVIOUS] = next(reversed(self.segments))
         file = disk.create(name)

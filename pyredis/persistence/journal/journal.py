@@ -67,16 +67,19 @@ class Journal:
     _chain: Chain
 
     def __init__(
-        self, saver: Saver, notes: Callable[[], dict[str, str]], on_change: Callable[[], None]
+        self,
+        saver: Saver,
+        extra_fields: Callable[[], dict[str, str]],
+        on_change: Callable[[], None],
     ) -> None:
         """Create a journal that is off.
 
-        ``notes`` returns further fields for each new file. ``on_change`` is called after each
-        change of the state.
+        ``extra_fields`` returns further fields for each new file. ``on_change`` is called after
+        each change of the state.
         """
         self._engine = saver.engine
         self._saver = saver
-        self._notes = notes
+        self._extra_fields = extra_fields
         self._on_change = on_change
         self.feed = JournalFeed(saver.engine, saver.child)
         self.state = State.OFF
@@ -225,7 +228,7 @@ class Journal:
             if heads:
                 chain.reopen(heads)
             else:
-                chain.add_segment(state_id, self._notes())
+                chain.add_segment(state_id, self._extra_fields())
             self._protect(stamp.take(chain.snapshot, state_id))
 
     def delete_files(self) -> None:
@@ -332,7 +335,7 @@ class Journal:
         if self.state is not State.OFF:
             self.sync()  # A power cut must not leave a gap between two segments.
             with self._handling_disk_errors():
-                self._chain.add_segment(state_id, self._notes())
+                self._chain.add_segment(state_id, self._extra_fields())
                 self._chain.measure()
                 self._subscribe(wanted=True)
 
@@ -417,7 +420,9 @@ class Journal:
         return None
 
     def _new_base(self, snapshot_stamp: stamp.Stamp, state_id: str) -> Base:
-        return Base(self._saver, self._chain, snapshot_stamp.state_id, state_id, self._notes())
+        return Base(
+            self._saver, self._chain, snapshot_stamp.state_id, state_id, self._extra_fields()
+        )
 
     def _on_base_written(self, snapshot_stamp: stamp.Stamp, state_id: str) -> None:
         chain = self._chain

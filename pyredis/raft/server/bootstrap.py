@@ -20,7 +20,7 @@ from pyredis.persistence.store import store
 from pyredis.raft.rules import Raft
 from pyredis.raft.server.commands import command_table
 from pyredis.raft.server.node import RaftNode
-from pyredis.raft.server.storage import Notes, Storage, snapshot_name
+from pyredis.raft.server.storage import Metadata, Storage, snapshot_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -102,5 +102,5 @@ def write_member(
         store(folder, snapshot_name(_SNAPSHOT_INDEX), "temp-bootstrap.rdb", snapshot)
         storage.current_term = _FIRST_TERM
         storage.adopt(_SNAPSHOT_INDEX, _FIRST_TERM)
-        if not storage.flush(Notes(group_id, is_recovered=True, commit_index=_SNAPSHOT_INDEX)):
+        if not storage.flush(Metadata(group_id, is_recovered=True, commit_index=_SNAPSHOT_INDEX)):
             raise OSError(errno.EIO, storage.error)

@@ -34,7 +34,7 @@ from pyredis.raft.server.clients import FormerClients
 from pyredis.raft.server.dataset import ID_LENGTH, Dataset, Effects
 from pyredis.raft.server.keepalive import LongRequests
 from pyredis.raft.server.links import Link, host_and_port
-from pyredis.raft.server.storage import Notes, Storage
+from pyredis.raft.server.storage import Metadata, Storage
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -77,9 +77,9 @@ class Service(StateMachineComponent):
             storage.voted_for,
             storage.log,
         )
-        log, notes = storage.log, storage.notes
-        self.raft.commit_index = max(log.snapshot_index, min(notes.commit_index, log.last_index))
-        self.machine = Machine(self.raft, storage, notes.is_recovered, engine.monotonic_ms)
+        log, metadata = storage.log, storage.metadata
+        self.raft.commit_index = max(log.snapshot_index, min(metadata.commit_index, log.last_index))
+        self.machine = Machine(self.raft, storage, metadata.is_recovered, engine.monotonic_ms)
         self.storage = storage
         self._forks = ForkGuard(self.raft, storage.lineages)
         self.dataset = Dataset(node.saver, node.loader, storage)
@@ -93,7 +93,7 @@ class Service(StateMachineComponent):
         self.long_requests = LongRequests(engine, interval_ms, self._await_request)
         self.former_clients = FormerClients(engine)
         self.machine.transfer.can_serve = self.dataset.is_current
-        self.group_id = notes.group_id
+        self.group_id = metadata.group_id
         self.is_started = False
         self.is_serving = False  # This member leads, and has applied all entries of earlier terms.
         # This member leads or hands over, and commands that use the data must wait.
@@ -331,7 +331,7 @@ class Service(StateMachineComponent):
     def _commit_index(self) -> int:
         # In a group of one, the rules count an entry whose sync may have failed.
         is_unsure = self.storage.error and not self.raft.peers
-        return self.storage.notes.commit_index if is_unsure else self.raft.commit_index
+        return self.storage.metadata.commit_index if is_unsure else self.raft.commit_index
 
     def settle(self) -> None:
         """Run no commands until all effects are committed, so that the data can be copied."""
@@ -436,7 +436,7 @@ class Service(StateMachineComponent):
             return False
         had_error = self.storage.error
         is_recovered = self.machine.recovery.phase is Phase.RECOVERED
-        if not self.storage.flush(Notes(self.group_id, is_recovered, self.raft.commit_index)):
+        if not self.storage.flush(Metadata(self.group_id, is_recovered, self.raft.commit_index)):
             self._on_disk_error(is_new=not had_error)
             return False
         if had_error:

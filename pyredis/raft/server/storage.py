@@ -51,7 +51,7 @@ class FolderError(Exception):
     """The folder cannot be used for this member. The message is for the log."""
 
 
-class Notes(NamedTuple):
+class Metadata(NamedTuple):
     """What each record holds besides the rules' state."""
 
     group_id: str = ""  # tells this group from an earlier one with the same addresses
@@ -151,7 +151,7 @@ class Storage:
         self.lineages = Lineages(self.log)
         self.scrubber = Scrubber(self.open_snapshot)
         self.snapshot_damage = ""  # why the snapshot cannot be read, if that has been noticed
-        self.notes = Notes()
+        self.metadata = Metadata()
         self.error = ""  # why the last ``flush`` has failed; "" if it has succeeded
         self.snapshot_bytes = 0  # the size of the snapshot with which the log begins
         self.largest_bytes = 0  # the largest command in the latest record
@@ -180,8 +180,8 @@ class Storage:
         me, members, snapshot_index, snapshot_term, *openings = header
         if members != self.members:
             terms = (Save(*save).current_term for _, saves in records for save in saves)
-            last_notes, _ = records[-1]
-            if not any(terms) and not Notes(*last_notes).is_recovered:
+            last_metadata, _ = records[-1]
+            if not any(terms) and not Metadata(*last_metadata).is_recovered:
                 return  # The member has never joined a group, perhaps because of a typing error.
             raise FolderError(f"it belongs to a group with the raft-nodes {' '.join(members)}")
         if me != self.me:
@@ -191,8 +191,8 @@ class Storage:
         self.log = Log(snapshot_index, snapshot_term)
         self.lineages = Lineages(self.log, tuple(map(Opening._make, openings)))
         self._measure_snapshot()
-        for notes, saves in records:
-            self.notes = Notes(*notes)
+        for metadata, saves in records:
+            self.metadata = Metadata(*metadata)
             for current_term, voted_for, first_index, entries in saves:
                 self.current_term = current_term
                 self.voted_for = voted_for
@@ -214,19 +214,20 @@ class Storage:
         self.voted_for = save.voted_for
         self._unsaved.append(save)
 
-    def flush(self, notes: Notes) -> bool:
+    def flush(self, metadata: Metadata) -> bool:
         """Make all changes durable, with one sync. On failure, set ``error`` and return False.
 
         The changes are kept then, and the next call tries again.
         """
-        is_noted = (
-            notes.group_id == self.notes.group_id and notes.is_recovered == self.notes.is_recovered
+        is_metadata_saved = (
+            metadata.group_id == self.metadata.group_id
+            and metadata.is_recovered == self.metadata.is_recovered
         )
         try:
             if self._file is None:
-                self._write_anew(notes)
-            elif self._unsaved or not is_noted or self.error:
-                self._append(self._file, notes)
+                self._write_anew(metadata)
+            elif self._unsaved or not is_metadata_saved or self.error:
+                self._append(self._file, metadata)
             else:
                 return True
         except (OSError, StoreError) as error:
@@ -234,27 +235,27 @@ class Storage:
             self.error = getattr(cause, "strerror", None) or str(cause)
             return False
         self._unsaved.clear()
-        self.notes = notes
+        self.metadata = metadata
         self.error = ""
         return True
 
     def save_commit_index(self, commit_index: int) -> None:
         """Make the commit index durable too, which is not worth a sync in each ``flush``."""
-        if self._file is not None and commit_index > self.notes.commit_index:
+        if self._file is not None and commit_index > self.metadata.commit_index:
             # A failure does no harm, since a leader can tell this member the commit index again.
             with contextlib.suppress(OSError):
-                self._append(self._file, self.notes._replace(commit_index=commit_index))
+                self._append(self._file, self.metadata._replace(commit_index=commit_index))
 
-    def _append(self, file: Output, notes: Notes) -> None:
+    def _append(self, file: Output, metadata: Metadata) -> None:
         if file.size > self._synced_bytes:
             # After a failed write or sync, nobody knows what the disk has of the last record.
             file.truncate(self._synced_bytes)
         self.largest_bytes = _largest_bytes(self._unsaved)
-        file.write(_frame((notes, self._unsaved), self._synced_bytes, self.largest_bytes))
+        file.write(_frame((metadata, self._unsaved), self._synced_bytes, self.largest_bytes))
         file.sync()
         self._synced_bytes = file.size
 
-    def _write_anew(self, notes: Notes) -> None:
+    def _write_anew(self, metadata: Metadata) -> None:
         """Replace the log file. At a start, this also syncs what a killed process has not."""
         log = self.log
         snapshot = log.snapshot_index, log.snapshot_term, *self.lineages.of_snapshot
@@ -263,7 +264,7 @@ class Storage:
         entries = log.entries_from(first_index, max_bytes=log.bytes_after(log.snapshot_index))
         state = Save(self.current_term, self.voted_for, first_index, entries)
         self.largest_bytes = _largest_bytes([state])
-        record = _frame((notes, [state]), len(header), self.largest_bytes)
+        record = _frame((metadata, [state]), len(header), self.largest_bytes)
         store(self.folder, LOG, "temp-log", [header, record])
         self._file = self.folder.append(LOG)
         self._synced_bytes = self._file.size

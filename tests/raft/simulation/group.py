@@ -76,7 +76,7 @@ class Group:
             self._leader_ends.add(log.path[-1])
         if node.engine.exit_status and not self._has_reason_to_stop(node):
             self.violate("exit", f"{node.name}: {node.lines[-1][2]}")
-        if service.storage.notes.is_recovered:
+        if service.storage.metadata.is_recovered:
             self._voting_disks[node.name] = node.disk
         elif self._voting_disks.get(node.name) is node.disk and not node.rollbacks:
             self.violate("lost-vote", f"{node.name} gives up its vote, though its files are intact")
@@ -130,4 +130,4 @@ def _contradicts(path: list[Vertex], entry: Vertex) -> bool:
 
 def has_its_files(node: SimRaftNode) -> bool:
     """Return whether a member has a log, and may vote."""
-    return node.service.storage.notes.is_recovered and node.disk.exists("raft/log")
+    return node.service.storage.metadata.is_recovered and node.disk.exists("raft/log")

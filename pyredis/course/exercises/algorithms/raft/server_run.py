@@ -154,7 +154,10 @@ class _ServerRun:
         def obstacle() -> str:
             services = self._services()
             for name, service in services.items():
-                if service.dataset.applied_index < goal or not service.storage.notes.is_recovered:
+                if (
+                    service.dataset.applied_index < goal
+                    or not service.storage.metadata.is_recovered
+                ):
                     return f"{name} has not caught up"
             return "" if any(each.is_serving for each in services.values()) else "nobody leads"
 
