@@ -28,7 +28,7 @@ from pyredis.cluster.rules.redirects import (
 )
 from pyredis.cluster.server.routes import Routes
 from pyredis.engine.gates import flags_of, read_only, requests_of
-from pyredis.protocol.resp import Error, Wire, encode
+from pyredis.protocol.resp import EncodedReply, Error, encode
 from pyredis.protocol.specs.keys import find_keys
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class Admission:
 
     def check(
         self, engine: Engine, session: Session, entry: Entry, argv: list[bytes]
-    ) -> Error | Wire | None:
+    ) -> Error | EncodedReply | None:
         """Return None if the command may run here, otherwise its error reply."""
         if session.blocked is not None:
             return self.check_blocked(session, is_woken=True)
@@ -113,7 +113,7 @@ class Admission:
 
     def _check_command(
         self, session: Session, client: Session, entry: Entry, argv: list[bytes]
-    ) -> Error | Wire | None:
+    ) -> Error | EncodedReply | None:
         """Check one command against every rule except a script's one-slot limit.
 
         ``client`` is the session that sent the command, or that started the script which calls it.
@@ -151,7 +151,7 @@ class Admission:
             engine.stats.count_error(error)
             session.asking = None
             engine.discard(session)
-            return Wire([encode(error, resp3=session.resp3)])
+            return EncodedReply([encode(error, resp3=session.resp3)])
         return error
 
     def _use_asking(self, session: Session, name: str) -> bool:

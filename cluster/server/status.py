@@ -11,7 +11,7 @@ from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.rules.health import count_reports
 from pyredis.cluster.server.admin import find, find_handshake, slot_number
 from pyredis.commands.args import integer, syntax_error
-from pyredis.protocol.resp import Error, Replies, Reply, Verbatim, Wire, encode
+from pyredis.protocol.resp import EncodedReply, Error, Replies, Reply, Verbatim, encode
 
 if TYPE_CHECKING:
     from collections import Counter
@@ -87,7 +87,9 @@ def slot_ranges(cluster: Cluster, *, is_tls: bool = False, resp3: bool | None = 
         tail = encode(Replies(members), resp3=resp3)
         for first, bounds in owner.render_slots(_encoded_runs):
             by_first[first] = head + bounds + tail
-    return Wire([b"*%d\r\n" % len(by_first), b"".join([by_first[at] for at in sorted(by_first)])])
+    return EncodedReply(
+        [b"*%d\r\n" % len(by_first), b"".join([by_first[at] for at in sorted(by_first)])]
+    )
 
 
 def _encoded_runs(owned: int) -> list[tuple[int, bytes]]:
@@ -99,8 +101,8 @@ def _bounds(owned: int) -> list[int]:
     return [bound for run in slots.ranges(owned) for bound in run]
 
 
-def _encoded_bounds(owned: int) -> Wire:
-    return Wire([encode(_bounds(owned))])
+def _encoded_bounds(owned: int) -> EncodedReply:
+    return EncodedReply([encode(_bounds(owned))])
 
 
 def _slots_entry(cluster: Cluster, node: KnownNode, *, is_tls: bool) -> Reply:

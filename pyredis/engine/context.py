@@ -8,7 +8,7 @@ from pyredis.base.interfaces.machine import Address
 from pyredis.data.datatypes.registry import type_of
 from pyredis.engine.sessions.description import client_line
 from pyredis.engine.sessions.session import Session
-from pyredis.protocol.resp import Reply, Wire, encode
+from pyredis.protocol.resp import EncodedReply, Reply, encode
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Rng
@@ -67,9 +67,9 @@ class Context:
             return make()
         memo = self.engine.table.memo
         key = (name, self.session.resp3)
-        wire: Wire | None = memo.get(key)
+        wire: EncodedReply | None = memo.get(key)
         if wire is None:
-            wire = memo[key] = Wire([encode(make(), resp3=self.resp3)])
+            wire = memo[key] = EncodedReply([encode(make(), resp3=self.resp3)])
         return wire
 
     def require_memory_for(self, key: bytes, value: Value, db: Database | None = None) -> None:

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 class Overview:
-    """A breakdown of memory use in bytes, and the number of keys. See also ``meter.Reading``."""
+    """A breakdown of memory use in bytes, and the number of keys. See ``meter.Measurement``."""
 
     def __init__(self, node: DataNode) -> None:
         """Measure a node's memory use. O(clients + databases)."""

@@ -24,7 +24,7 @@ from pyredis.persistence.metadata import (
     position_of,
 )
 from pyredis.persistence.position import UNWRITTEN
-from pyredis.persistence.startup import Next, Source
+from pyredis.persistence.startup import JournalAction, Source
 from pyredis.persistence.store import StoreError
 
 if TYPE_CHECKING:
@@ -63,11 +63,11 @@ class DataFiles:
         is_kept = not plan.keep or self._keep_journal(folder, plan)
         loaded = [name for name in plan.chain if name not in plan.keep]
         journal.start([*loaded, *plan.delete, *(plan.keep if is_kept else ())])
-        if plan.journal is Next.APPEND:
+        if plan.journal is JournalAction.APPEND:
             journal.resume(folder.snapshot.name, folder.journal.heads if plan.chain else {})
-        elif plan.journal is Next.END:
+        elif plan.journal is JournalAction.END:
             journal.delete_files()
-        elif plan.journal is Next.REWRITE:
+        elif plan.journal is JournalAction.REWRITE:
             journal.rewrite_now()
         saver.before_save, saver.after_save = self._before_save, self._after_save
         saver.on_removed = lambda: self._set_snapshots(ABSENT)
@@ -108,7 +108,7 @@ class DataFiles:
 
         The startup guard must have seen the folder before, and then records the new file.
         """
-        if self._plan is None or self._plan.journal is not Next.SAVE:
+        if self._plan is None or self._plan.journal is not JournalAction.SAVE:
             return
         if Source.JOURNAL in self._plan.load:  # Release 2.0.0 wrote journals without a snapshot.
             self._saver.write_file()

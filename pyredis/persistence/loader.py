@@ -20,7 +20,7 @@ from pyredis.persistence.journal.files import is_base
 from pyredis.persistence.loading import LoadError, Loading, log_summary
 from pyredis.persistence.metadata import position_of
 from pyredis.persistence.position import UNWRITTEN, Position
-from pyredis.persistence.startup import Damage, Folder, Next, Plan, Source, plan_start
+from pyredis.persistence.startup import Damage, Folder, JournalAction, Plan, Source, plan_start
 
 if TYPE_CHECKING:
     from pyredis.base.interfaces.system import Disk
@@ -85,7 +85,9 @@ class DataLoader:
         """Whether the start has found a journal or an AOF to load, even one without writes."""
         journal = self._folder.journal
         has_journal = journal.is_stamp_valid and bool(journal.chain or journal.strays)
-        return (has_journal and self._plan.journal is not Next.NOTHING) or "aof" in self.sources
+        return (
+            has_journal and self._plan.journal is not JournalAction.NOTHING
+        ) or "aof" in self.sources
 
     # At startup
 

@@ -81,7 +81,7 @@ class Source(Enum):
     AOF = "aof"
 
 
-class Next(Enum):
+class JournalAction(Enum):
     """How the journal goes on after the load."""
 
     NOTHING = auto()  # No journal is written, and existing journal files stay untouched.
@@ -101,7 +101,7 @@ class Plan(NamedTuple):
     stopped_aof: str = ""  # the end of the AOF in the folder, if it was switched off
     keep: tuple[str, ...] = ()  # the journal's files that go to ``kept``
     delete: tuple[str, ...] = ()  # the journal's files whose writes the loaded data contains
-    journal: Next = Next.NOTHING
+    journal: JournalAction = JournalAction.NOTHING
 
 
 def plan_start(folder: Folder, config: Config) -> Plan:
@@ -186,11 +186,11 @@ def _contains(position: Position | None, other: Position | None) -> bool:
     return position is not None and other is not None and position.contains(other)
 
 
-def _next_step(journal: JournalFacts, has_snapshot: bool, config: Config) -> Next:
+def _next_step(journal: JournalFacts, has_snapshot: bool, config: Config) -> JournalAction:
     if not (config.save or journal.chain):
-        return Next.NOTHING
+        return JournalAction.NOTHING
     if config.appendonly or not config.journal:
-        return Next.END
+        return JournalAction.END
     if not has_snapshot:
-        return Next.SAVE
-    return Next.REWRITE if journal.damage is Damage.TAIL else Next.APPEND
+        return JournalAction.SAVE
+    return JournalAction.REWRITE if journal.damage is Damage.TAIL else JournalAction.APPEND

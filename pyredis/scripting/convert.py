@@ -17,7 +17,7 @@ protocol:
 
 lupa's table_from accepts bytes, numbers, booleans, None, lists and dicts. ``for_resp2`` and
 ``for_resp3`` convert every reply to these types, in O(size). They raise TypeError for a reply that
-is already encoded (``Wire``).
+is already encoded (``EncodedReply``).
 """
 
 from itertools import chain

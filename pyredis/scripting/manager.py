@@ -24,7 +24,7 @@ from pyredis.engine.context import PreservedContext
 from pyredis.engine.gates import MASTERDOWN, MISCONF, NOREPLICAS, READONLY, GateOrder, link_down
 from pyredis.engine.limits import SHORTAGE
 from pyredis.engine.sessions.session import Gate, Session
-from pyredis.protocol.resp import Error, Reply, Wire
+from pyredis.protocol.resp import EncodedReply, Error, Reply
 from pyredis.scripting.run import (
     HOOK_INTERVAL,
     NO_MEMORY,
@@ -359,7 +359,7 @@ class Scripting:
                 # Each error of a command is a failure. Those of the script itself count as one.
                 own_failures = 0 if all(run.errors) else 1
                 self._count_failures(run, sum(run.errors) + own_failures)
-            return Wire((wire,))
+            return EncodedReply((wire,))
         if tag == REPLIED:
             _, text, counted = outcome
             error = Error(text)

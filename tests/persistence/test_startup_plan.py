@@ -10,8 +10,8 @@ from pyredis.persistence.position import Position
 from pyredis.persistence.startup import (
     Damage,
     Folder,
+    JournalAction,
     JournalFacts,
-    Next,
     Plan,
     Source,
     plan_start,
@@ -40,15 +40,15 @@ def configured(settings):
 
 
 def appends(*load, **rest):
-    return Plan(load=load, journal=Next.APPEND, **rest)
+    return Plan(load=load, journal=JournalAction.APPEND, **rest)
 
 
 def ends(*load, **rest):
-    return Plan(load=load, journal=Next.END, **rest)
+    return Plan(load=load, journal=JournalAction.END, **rest)
 
 
 TABLE = {
-    "a new folder": (Folder(), "", Plan(journal=Next.SAVE)),
+    "a new folder": (Folder(), "", Plan(journal=JournalAction.SAVE)),
     "a new folder, as in Redis": (Folder(), "journal=no", ends()),
     "a new cache": (Folder(), "save=", Plan()),
     "an orderly stop": (folder(), "", appends(SNAPSHOT)),
@@ -63,12 +63,12 @@ TABLE = {
     "a crash of release 2.0.0 before its first save": (
         folder(WRITES, SnapshotMetadata()),
         "",
-        Plan(load=(JOURNAL,), chain=(SEGMENT,), journal=Next.SAVE),
+        Plan(load=(JOURNAL,), chain=(SEGMENT,), journal=JournalAction.SAVE),
     ),
     "a deleted snapshot": (
         folder(JournalFacts(strays=(SEGMENT,), strays_position=LATER), SnapshotMetadata()),
         "",
-        Plan(keep=(SEGMENT,), journal=Next.SAVE),
+        Plan(keep=(SEGMENT,), journal=JournalAction.SAVE),
     ),
     "another snapshot": (
         folder(JournalFacts(strays=(SEGMENT,), strays_position=OTHER)),
@@ -93,7 +93,12 @@ TABLE = {
     "a torn journal": (
         folder(WRITES._replace(damage=Damage.TAIL)),
         "",
-        Plan(load=(SNAPSHOT, JOURNAL), chain=(SEGMENT,), keep=(SEGMENT,), journal=Next.REWRITE),
+        Plan(
+            load=(SNAPSHOT, JOURNAL),
+            chain=(SEGMENT,),
+            keep=(SEGMENT,),
+            journal=JournalAction.REWRITE,
+        ),
     ),
     "a damaged base": (
         folder(REWRITTEN._replace(damage=Damage.BASE)),

@@ -16,7 +16,7 @@ from pyredis.engine.context import Context
 from pyredis.engine.engine import Role, ServerMode
 from pyredis.engine.sessions.session import REPLY_ON, REPLY_SKIP
 from pyredis.node.context import NodeContext
-from pyredis.protocol.resp import OK, PONG, Error, Reply, Simple, Wire, encode
+from pyredis.protocol.resp import OK, PONG, EncodedReply, Error, Reply, Simple, encode
 from pyredis.protocol.specs.registry import CommandGroup
 from pyredis.protocol.specs.releases import Release
 from pyredis.protocol.specs.secrets import after_words, all_from
@@ -149,7 +149,7 @@ def hello(ctx: NodeContext, protover: bytes | None = None, *options: bytes) -> R
     before, after = _greeting(
         engine.release, engine.mode, engine.role, ctx.config.availability_zone, session.resp3
     )
-    return Wire((b"%b:%d\r\n%b" % (before, session.id, after),))
+    return EncodedReply((b"%b:%d\r\n%b" % (before, session.id, after),))
 
 
 @lru_cache(maxsize=8)
@@ -161,7 +161,7 @@ def _greeting(
         b"server": release.server_name.encode(),
         b"version": release.version.encode(),
         b"proto": 3 if resp3 else 2,
-        b"id": Wire([b"\0"]),
+        b"id": EncodedReply([b"\0"]),
         b"mode": mode.encode(),
         **({} if mode == "sentinel" else {b"role": role.encode()}),
         b"modules": [] if mode == "sentinel" else modules_of(release),

@@ -21,9 +21,9 @@ from pyredis.protocol.resp import (
     NO_REPLY,
     NULL_ARRAY,
     OK,
+    EncodedReply,
     Error,
     Reply,
-    Wire,
     encode_into,
 )
 from pyredis.protocol.specs.registry import CommandGroup, Entry, span
@@ -72,7 +72,7 @@ def exec_(ctx: NodeContext) -> Reply:
         return NULL_ARRAY
     if len(queue) >= _BULK_COMMANDS_MIN:
         _require_memory_for_indexes(ctx, queue)
-    reply = Wire([b"*%d\r\n" % len(queue)])
+    reply = EncodedReply([b"*%d\r\n" % len(queue)])
     refusal: Reply = None  # the error of a write that lacked memory
     unit.time_us = 0
     unit.depth += 1

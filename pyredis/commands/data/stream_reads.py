@@ -51,7 +51,7 @@ from pyredis.data.structures.stream_ids import ID_MAX, format_id
 from pyredis.data.structures.streams import Stream
 from pyredis.engine.context import Context
 from pyredis.engine.sessions.session import Block
-from pyredis.protocol.resp import NULL_ARRAY, Error, Reply, Wire, encode_into
+from pyredis.protocol.resp import NULL_ARRAY, EncodedReply, Error, Reply, encode_into
 from pyredis.protocol.specs.keys import AfterKeyword, KeyRange
 from pyredis.protocol.specs.registry import CommandGroup, KeySpec
 
@@ -417,7 +417,7 @@ def _reply(ctx: Context, found: _Found) -> Reply:
     by_key = dict(found)
     if len(by_key) == len(found) or ctx.session.in_script:  # A Lua table has each key once.
         return by_key
-    wire = Wire((b"%%%d\r\n" % len(found),))  # a stream was named twice, and is shown twice
+    wire = EncodedReply((b"%%%d\r\n" % len(found),))  # a stream was named twice, and is shown twice
     for key, entries in found:
         encode_into(wire, key, resp3=True)
         encode_into(wire, entries, resp3=True)

@@ -163,16 +163,16 @@ Matcher = Callable[[bytes], object]
 """A function whose result is true for the keys that it accepts."""
 
 
-class KeyNeed(NamedTuple):
+class KeyPermission(NamedTuple):
     """The index of a key in a request, and the permission that the request needs for it."""
 
     at: int
     permission: int
 
 
-def key_needs(entry: Entry, argv: Sequence[bytes]) -> list[KeyNeed]:
+def key_permissions(entry: Entry, argv: Sequence[bytes]) -> list[KeyPermission]:
     """Return the index and required permission of each key in a request, in order."""
-    return [KeyNeed(key.at, _permission(key.flags)) for key in find_keys(entry.spec, argv)]
+    return [KeyPermission(key.at, _permission(key.flags)) for key in find_keys(entry.spec, argv)]
 
 
 def _permission(flags: Iterable[str]) -> int:
@@ -410,11 +410,12 @@ class Selector:
         return (name in self.exceptions) != self.allows_by_default
 
     def denies(
-        self, entry: Entry, argv: Sequence[bytes], needs: Sequence[KeyNeed], db: int | None
+        self, entry: Entry, argv: Sequence[bytes], needs: Sequence[KeyPermission], db: int | None
     ) -> Denial | None:
         """Return why a request is denied, or None if allowed.
 
-        ``needs`` comes from `key_needs`. ``db`` is the selected database; None is not checked.
+        ``needs`` comes from `key_permissions`. ``db`` is the selected database; None is not
+        checked.
         """
         name = entry.spec.name
         if not self.allows_command(name) and "no_auth" not in entry.spec.flags:

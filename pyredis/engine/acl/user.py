@@ -20,12 +20,12 @@ from pyredis.base.starting import importing
 from pyredis.engine.acl.rules import (
     READ,
     Denial,
-    KeyNeed,
+    KeyPermission,
     Matcher,
     RuleError,
     Selector,
     Vocabulary,
-    key_needs,
+    key_permissions,
     quoted_word,
 )
 from pyredis.protocol.quoting import quote, split_args
@@ -243,11 +243,11 @@ class User:
 
     def examine(self, entry: Entry, argv: Sequence[bytes], db: int | None) -> Denial | None:
         """Return what ``denies`` returns, by applying every selector to the request."""
-        needs: Sequence[KeyNeed] | None = None  # computed only if a selector restricts keys
+        needs: Sequence[KeyPermission] | None = None  # computed only if a selector restricts keys
         furthest = _NO_COMMAND
         for selector in self.selectors:
             if needs is None and not selector.all_keys:
-                needs = key_needs(entry, argv)
+                needs = key_permissions(entry, argv)
             denial = selector.denies(entry, argv, needs or (), db)
             if denial is None:
                 return None
@@ -262,7 +262,7 @@ class User:
         """Return whether one selector allows the request and grants ``permission`` on all keys."""
         if self.unrestricted:
             return True
-        needs = key_needs(entry, argv)
+        needs = key_permissions(entry, argv)
         return any(
             selector.denies(entry, argv, needs, db) is None and selector.allows_all_keys(permission)
             for selector in self.selectors

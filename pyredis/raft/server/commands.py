@@ -13,7 +13,7 @@ from pyredis.commands.server.wait import wait_deadline_ms
 from pyredis.commands.table import command_modules
 from pyredis.config.config import decode, encode
 from pyredis.engine.sessions.session import Block
-from pyredis.protocol.resp import NULL_ARRAY, OK, Error, Reply, Simple, Wire
+from pyredis.protocol.resp import NULL_ARRAY, OK, EncodedReply, Error, Reply, Simple
 from pyredis.protocol.specs.registry import CommandGroup, Handler, Override, Table
 from pyredis.raft.messages import HandOver
 from pyredis.raft.rules import Role
@@ -256,7 +256,7 @@ def _sync(ctx: RaftContext) -> Reply | Block:
         return Block((), 0, NULL_ARRAY, retry_ms=ctx.monotonic_ms + _POLL_MS, parsed=index)
     try:
         with contextlib.closing(service.storage.open_snapshot()) as file:
-            return Wire([b"$%d\r\n" % file.size, *iter(lambda: file.read(1 << 20), b"")])
+            return EncodedReply([b"$%d\r\n" % file.size, *iter(lambda: file.read(1 << 20), b"")])
     except OSError as error:
         raise Error(f"ERR cannot read the snapshot: {error.strerror}") from None
 

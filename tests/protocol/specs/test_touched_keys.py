@@ -13,7 +13,7 @@ import pytest
 from compat.differential.generate import KEYS, Template
 from pyredis.commands.table import command_table
 from pyredis.data.keyspace.database import Database
-from pyredis.engine.acl.rules import WRITE, key_needs
+from pyredis.engine.acl.rules import WRITE, key_permissions
 from pyredis.protocol.specs.keys import has_keys
 from pyredis.protocol.specs.registry import Entry
 from tests.support import EngineClient, new_client
@@ -153,7 +153,7 @@ def test_command_accesses_only_its_declared_keys(entry: Entry) -> None:
         if not touched and not written:
             continue
         assert has_keys(entry.spec), argv
-        needs = key_needs(entry, argv)
+        needs = key_permissions(entry, argv)
         if not entry.name.startswith("sort"):  # BY and GET require access to all keys
             assert touched <= {argv[need.at] for need in needs}, argv
         assert written <= {argv[need.at] for need in needs if need.permission & WRITE}, argv
