@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.messages import Heartbeat, Message
     from pyredis.cluster.model.view import Cluster
 
-PONG_WAIT_MS: Final = 1000  # a primary whose PONG takes longer may have lost its address
+PONG_WAIT_MS: Final = 1000  # A primary whose PONG takes longer may have lost its address.
 LOOKUP_PERIOD_MS: Final = 1000
 
 
@@ -34,7 +34,7 @@ class Addresses(Extension):
 
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
-        self._looked_up_ms: dict[str, int] = {}  # by host name
+        self._looked_up_ms: dict[str, int] = {}  # when each host name was last looked up
 
     def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
         """If the wrong node answers, try the host name, or else stop replicating from it."""

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 WITNESSES: Final = 8
-TIMEOUT_MIN_MS: Final = 200  # a shorter one would end before the cron has opened a new link
-BYSTANDER_DELAY_MS: Final = 100  # for nodes that are neither voters nor that node's replicas
-BACKOFF_PER_NODE_MS: Final = 10  # per node, so that a witness' load is independent of cluster size
+TIMEOUT_MIN_MS: Final = 200  # A shorter timeout would end before the cron has opened a new link.
+BYSTANDER_DELAY_MS: Final = 100  # the delay on nodes that neither vote nor replicate the suspect
+BACKOFF_PER_NODE_MS: Final = 10  # This keeps a witness' load independent of the cluster's size.
 
 
 class FastDetection(Extension):
@@ -58,14 +58,14 @@ class FastDetection(Extension):
         due_ms = NEVER
         must_poll = False
         self._hasten_recovery()
-        for node in cluster.voters():  # no failover waits for the FAIL of any other node
+        for node in cluster.voters():  # No failover waits for the FAIL of any other node.
             if (since_ms := node.silent_since_ms()) is None:
                 continue
             if node.health is Health.OK and node.host:
                 if cluster.node_timeout_ms >= TIMEOUT_MIN_MS:
                     health.check_timeout(cluster, node)
                     due_ms = min(due_ms, since_ms + cluster.node_timeout_ms + 1)
-                health.check_fail(cluster, node)  # the reports may have come first
+                health.check_fail(cluster, node)  # The reports may have come first.
             if node.health is Health.PFAIL:
                 must_poll |= self._poll_ms(node) <= cluster.now_ms
                 due_ms = min(due_ms, self._poll_ms(node))
@@ -88,7 +88,7 @@ class FastDetection(Extension):
         cluster = self.cluster
         now_ms = cluster.now_ms
         timeout_ms = max(cluster.node_timeout_ms, TIMEOUT_MIN_MS)
-        if not self._had_voters:  # a new node has been in no minority, and needs no rejoin delay
+        if not self._had_voters:  # A new node has been in no minority, and needs no rejoin delay.
             cluster.minority_ms = None
         self._had_voters = bool(cluster.voters())
         cleared_ms = now_ms - 2 * timeout_ms
@@ -107,6 +107,6 @@ class FastDetection(Extension):
             is_involved = cluster.myself.is_voter or cluster.myself.primary is node
             return since_ms + (0 if is_involved else BYSTANDER_DELAY_MS)
         longest_ms = cluster.node_timeout_ms // 2
-        if self._polled_ms - since_ms <= longest_ms:  # Redis voters may still set PFAIL
+        if self._polled_ms - since_ms <= longest_ms:  # Redis voters may still set PFAIL.
             longest_ms = min(longest_ms, BACKOFF_PER_NODE_MS * len(cluster.nodes))
         return next_retry_ms(since_ms, self._polled_ms, longest_ms)

@@ -28,7 +28,7 @@ class FullDisk(Extension):
     name = "full-disk"
 
     def intercept(self, link: Link, sender: KnownNode | None, message: Message) -> bool:
-        """Resume a claim of ours that a replica knows and we do not."""
+        """Resume one of our claims that a replica knows and we do not."""
         cluster = self.cluster
         myself = self.cluster.myself
         header = message.header

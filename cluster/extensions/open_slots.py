@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 _ENTRY: Final = Struct(">H?x40s")  # the slot, whether it is MIGRATING, the peer's ID
-_ENTRIES_MAX: Final = 100  # tools migrate one slot at a time
-DELETION_MS: Final = 2000  # by then a primary that lost a slot has noticed, and deleted its keys
+_ENTRIES_MAX: Final = 100  # This is plenty, since tools migrate one slot at a time.
+DELETION_MS: Final = 2000  # By then, a primary that has lost a slot has deleted its keys.
 
 
 class OpenSlot(NamedTuple):
@@ -55,7 +55,7 @@ class OpenSlots(Extension):
         self._announced_moves: list[OpenSlot] = []
         self._reopened = 0  # the slots that we import again, because of a late claim
         self._lost = 0  # on a replica: the slots that it has added to ``transit_slots``
-        self._lost_ms = 0  # when the last of these was lost
+        self._lost_ms = 0  # when the last of these slots was lost
 
     def advance(self) -> int:
         """Point the open slots at the successors of their peers, and tell our replicas."""
@@ -182,7 +182,7 @@ class OpenSlots(Extension):
     def _check_deletion(self) -> None:
         """Forget the lost slots once our primary's deletions have arrived."""
         cluster, primary = self.cluster, self.cluster.myself.shard
-        # The copy of a slot that is coming back is not ours to declare real.
+        # We must not declare our copy of a slot real while that slot is coming back.
         self._lost &= cluster.transit_slots & ~cluster.arriving_slots
         if not self._lost or primary.header is None or primary.header.slots & self._lost:
             return

@@ -129,7 +129,7 @@ class MigrationCompleted(MigrationDecision):
     """The target has claimed the slots with ``config_epoch``, or the source has learned that."""
 
     config_epoch: int
-    write_pause_ms: int  # 0 on the target
+    write_pause_ms: int  # The target reports 0.
 
     def describe(self) -> str:
         return f"{self.subject} completed, with config epoch {self.config_epoch}"

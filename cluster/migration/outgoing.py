@@ -40,7 +40,7 @@ _STREAM_EOF: Final = encode_command((b"CLUSTER", b"SYNCSLOTS", b"STREAM-EOF"))
 class Outgoing:
     """The sessions, the child process and the feed of one attempt of a ``Source``."""
 
-    kind: FeedKind = "replicas"  # as a ``Feed``
+    kind: FeedKind = "replicas"  # The protocol ``Feed`` requires this attribute.
 
     def __init__(
         self, node: DataNode, task: Source, main: Session, perform: Callable[[list[Outcome]], None]

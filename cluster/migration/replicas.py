@@ -45,7 +45,7 @@ class ReplicaWatch:
 
     def __init__(self, node: DataNode) -> None:
         self._node = node
-        self._offset: int | None = None  # that they must acknowledge
+        self._offset: int | None = None  # the offset that the replicas must acknowledge
 
     def begin(self) -> None:
         """Begin to wait for the replication stream up to this moment."""
@@ -113,7 +113,7 @@ def on_report(cluster: Cluster, report: bytes) -> None:
         doubtful = 0 if stay_here else slots & cluster.server.slots_with_keys()
     cluster.end_transit(without(slots, doubtful))
     cluster.begin_transit(doubtful)
-    cluster.trimmed_slots = without(cluster.trimmed_slots, slots)  # They may be coming back.
+    cluster.trimmed_slots = without(cluster.trimmed_slots, slots)  # The slots may return.
 
 
 def on_trimmed(cluster: Cluster, trimmed: int) -> None:

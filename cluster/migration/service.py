@@ -68,10 +68,10 @@ class Migrations(StateMachineComponent):
             PauseForHandoff: self._pause,
             EndStream: lambda outcome: self._open_outgoing().end_stream(),
         }
-        self.task: Task | None = None  # the one that has not ended
-        self.ended: deque[Task] = deque()  # the latest first
+        self.task: Task | None = None  # the task that has not ended
+        self.ended: deque[Task] = deque()  # the ended tasks, the latest first
         self.trimmer = Trimmer(self.engine, self._hide, lambda decision: self.perform([decision]))
-        self._unsent_reports: list[bytes] = []  # for the replicas
+        self._unsent_reports: list[bytes] = []  # the reports that the replicas have yet to get
 
         # As the target
         self._link_numbers = itertools.count(1)
@@ -80,7 +80,7 @@ class Migrations(StateMachineComponent):
 
         # As the source
         self.outgoing: Outgoing | None = None
-        self.peer_ids: dict[Session, str] = {}  # from CLUSTER SYNCSLOTS CONF NODE-ID
+        self.peer_ids: dict[Session, str] = {}  # the IDs from CLUSTER SYNCSLOTS CONF NODE-ID
 
         self._subscribe()
 
@@ -90,7 +90,7 @@ class Migrations(StateMachineComponent):
         engine.on_pause.append(self._on_pause)
         engine.on_pause_end.append(self._send_reports)
         engine.on_flush.append(self._on_flush)
-        # A load changes keys without commands, and leaves out those that seem to have expired.
+        # A load changes keys without commands, and leaves out the keys that seem to have expired.
         engine.before_load.append(lambda: self.cancel("a reload of the dataset"))
         engine.on_disconnect.append(self._on_disconnect)
         node.saver.before_snapshot.append(self.trimmer.before_snapshot)
@@ -136,7 +136,7 @@ class Migrations(StateMachineComponent):
         if self.engine.pause.active and self.outgoing is None:
             raise Error("NOTREADY Writes are paused on the source")
         if self._service.guard_state():
-            # The target would claim empty slots, whose keys a replica of ours still has.
+            # The target would claim empty slots, whose keys one of our replicas still has.
             raise Error("NOTREADY startup-guard: the source may have lost data in a restart")
         is_failed = isinstance(task, Source) and task.state is State.FAILED
         request = task_id, moving, target.id
@@ -238,7 +238,7 @@ class Migrations(StateMachineComponent):
         if self.outgoing is not None:
             self.outgoing.on_disconnect(session)
         elif self.task is not None and (channel := self.channel_of(session)) is not None:
-            reason = f"{channel.value} - Connection is closed"  # by CLIENT KILL
+            reason = f"{channel.value} - Connection is closed"  # CLIENT KILL has closed it.
             self.perform(self.task.fail(self.engine.monotonic_ms, reason))
 
     # Outcomes of both sides
@@ -302,7 +302,7 @@ class Migrations(StateMachineComponent):
                 reason = f"{channel.value} - A command of the source has failed: {error}"
                 self.perform(task.fail(now_ms, reason))
             return
-        if task.is_running:  # One of the commands may have canceled it.
+        if task.is_running:  # One of the commands may have canceled the task.
             is_behind, is_end = stream.is_behind, stream.has_ended
             self.perform(task.on_applied(now_ms, channel, size, is_behind=is_behind, is_end=is_end))
 

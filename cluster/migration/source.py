@@ -84,11 +84,11 @@ class Source(Task):
         self.started_ms = self.created_ms
         self.stream_bytes = 0  # the size of the writes so far; ``outgoing.py`` adds to it
         self._poll_ms = 0  # when to try to start the snapshot
-        self._snapshot_ms = 0  # when it started
+        self._snapshot_ms = 0  # when the snapshot started
         self._catch_up_by_ms = NEVER  # when to give up on a target that does not catch up
         self._paused_ms = 0  # when the handoff began
         self._pause_deadline_ms = NEVER  # when the pause ends, unless the target advances
-        self._lag_bytes = 0  # the smallest lag of the target since then
+        self._lag_bytes = 0  # the smallest lag of the target during the handoff
 
     def deadline(self) -> int | None:
         """Return the time at which the next ``Tick`` is due, or None if no timer runs."""

@@ -74,9 +74,9 @@ if TYPE_CHECKING:
     from pyredis.cluster.model.view import Cluster
 
 RETRY_MS: Final = 1000  # the delay before the next attempt, and before another SYNC
-ACK_PERIOD_MS: Final = 100  # while the target waits for STREAM-EOF, and has nothing to apply
-ACK_BYTES: Final = 512 << 10  # the interval of acknowledgements while it applies its buffer
-_AT_ONCE: Final = 0  # as a deadline
+ACK_PERIOD_MS: Final = 100  # the time between ACKs while the idle target waits for STREAM-EOF
+ACK_BYTES: Final = 512 << 10  # the bytes between ACKs while the target applies its buffer
+_AT_ONCE: Final = 0  # a deadline that has always passed
 
 TRANSITIONS: Final[dict[State, tuple[State, ...]]] = {
     State.NONE: (State.CONNECTING,),
@@ -131,14 +131,14 @@ class Target(Task):
         self._reset_attempt()
 
     def _reset_attempt(self) -> None:
-        self._channels: dict[int, Channel] = {}  # by the number of each open link
+        self._channels: dict[int, Channel] = {}  # the channel of each open link, by its number
         self._line = b""  # an incomplete reply. Only one channel waits for a reply at a time.
         self._buffer: deque[bytes] = deque()  # the writes that have yet to be applied
         self.buffered_bytes = 0
         self._held: set[Channel] = set()  # the channels that are not being read
         self._behind: Channel | None = None  # the channel whose last ``Apply`` has left commands
         self._late_failure = ""  # how the snapshot channel was lost while it was behind
-        self._applied_bytes = 0  # of the writes on the main channel
+        self._applied_bytes = 0  # the size of the applied writes from the main channel
         self._acked_bytes = 0
 
     def deadline(self) -> int | None:
@@ -264,7 +264,7 @@ class Target(Task):
         self.started_ms = self.cluster.server.wall_ms()
         self._set_state(State.CONNECTING)
         self._out.append(MigrationStarted(*self._identity(), self.retries))
-        self._out.append(TellReplicas(self.report()))  # They must know which keys to hide.
+        self._out.append(TellReplicas(self.report()))  # Replicas must hide the keys.
         self._connect(now_ms, Channel.MAIN)
 
     def _connect(self, now_ms: int, channel: Channel) -> None:

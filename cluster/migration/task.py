@@ -119,7 +119,7 @@ class Task:
         self.started_ms = NO_TIME
         self.ended_ms = NO_TIME
         self.write_pause_ms = 0
-        self._last_io_ms = 0  # when data last moved on one of the channels
+        self._last_io_ms = 0  # when data last moved on either channel
         self._out: list[Outcome] = []  # what the running method will return
 
     # Queries

@@ -43,8 +43,8 @@ class Trimmer:
         self._announced = 0  # the slots whose keys already count as deleted
         self._work: Iterator[None] = iter(())
         self.is_deleting = False
-        self.job_keys = self.job_trimmed = 0  # of the running or the last deletion
-        self.started = self.completed = self.canceled = 0  # deletions
+        self.job_keys = self.job_trimmed = 0  # the key counts of the running or last deletion
+        self.started = self.completed = self.canceled = 0  # the numbers of deletions
 
     @property
     def slots(self) -> int:

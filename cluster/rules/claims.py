@@ -80,7 +80,7 @@ def accept(
     # A slot that we are importing changes its owner only by the operator's CLUSTER SETSLOT.
     wanted = slots.without(wanted, slots.of(cluster.importing))
     won = winning_slots(cluster, claimant, epoch, wanted)
-    lost = won & cluster.myself.shard.slots  # what the claimant takes from our shard
+    lost = won & cluster.myself.shard.slots  # the slots that the claimant takes from our shard
     for extension in cluster.extensions:
         lost = extension.on_loss(claimant, lost, is_first_hand=is_first_hand)
     cluster.assign(won, claimant)

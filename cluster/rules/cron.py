@@ -33,7 +33,7 @@ from pyredis.cluster.rules import (
 )
 
 PERIOD_MS: Final = 100
-RANDOM_PING_RUNS: Final = 10  # runs of the cron between two random pings
+RANDOM_PING_RUNS: Final = 10  # the number of cron runs between two random pings
 RANDOM_SAMPLE: Final = 5
 
 

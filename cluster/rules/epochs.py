@@ -82,7 +82,7 @@ def set_own_config_epoch(cluster: Cluster, epoch: int) -> None:
 
 
 def bump(cluster: Cluster) -> bool:
-    """Take the next config epoch without a vote; return False if ours is already the largest.
+    """Take the next config epoch without a vote; return False if our epoch is the largest.
 
     Redis: ``clusterBumpConfigEpochWithoutConsensus``.
     """
@@ -103,7 +103,7 @@ def resolve_collision(cluster: Cluster, other: KnownNode) -> None:
     myself = cluster.myself
     if myself.is_replica or other.is_replica or other.config_epoch != myself.config_epoch:
         return
-    if cluster.withholds_epoch():  # The others do not know ours yet.
+    if cluster.withholds_epoch():  # The other nodes do not know our config epoch yet.
         return
     # Equal epochs cannot decide between two claims. Comparing IDs makes exactly one of the two
     # nodes take a new epoch. Which one does not matter, as long as they have no slot in common.

@@ -94,7 +94,7 @@ def on_gossip(cluster: Cluster, sender: KnownNode, gossip: tuple[Gossip, ...]) -
             if not sender.is_replica:
                 health.add_report(cluster, node, sender)
         else:
-            if not sender.is_replica:  # It reaches the node, and so withdraws any earlier report.
+            if not sender.is_replica:  # The sender withdraws any earlier report.
                 health.remove_report(cluster, node, sender)
             if node.health is Health.OK:
                 _adopt_pong_time(cluster, node, entry)

@@ -274,6 +274,6 @@ def reset(cluster: Cluster, *, is_hard: bool) -> None:
         epochs.reset(cluster)
         cluster.log("notice", f"Node hard reset, now I'm {myself.id}")
     myself.shard_id = cluster.new_id()
-    cluster.internal_secret = cluster.new_secret(myself.shard_id)  # It may join another cluster.
+    cluster.internal_secret = cluster.new_secret(myself.shard_id)  # We may join another cluster.
     cluster.save(is_urgent=True)
     cluster.routing_changed()

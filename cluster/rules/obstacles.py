@@ -14,7 +14,7 @@ from pyredis.cluster.model.nodes import Health
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import election
 
-QUIET_MS: Final = 5000  # after the FAIL flag, in addition to one node timeout
+QUIET_MS: Final = 5000  # Logging begins this long and one node timeout after the FAIL flag.
 REPEAT_MS: Final = 10_000
 
 

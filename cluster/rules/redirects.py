@@ -40,22 +40,22 @@ READS_ONLY: Final = "CLUSTERDOWN The cluster is down and only accepts read comma
 class Route(Enum):
     """What a node does with a command whose keys are all in one slot."""
 
-    SERVE = auto()  # run it here
-    MOVED = auto()  # send the client to the slot's owner, from now on
-    ASK = auto()  # send the client to the importing node, for this command only
-    TRYAGAIN = auto()  # no node can run it safely now
+    SERVE = auto()  # This node runs the command.
+    MOVED = auto()  # The client must use the slot's owner from now on.
+    ASK = auto()  # The client must use the importing node, for this command only.
+    TRYAGAIN = auto()  # No node can run the command safely now.
 
 
 class Request(NamedTuple):
     """The properties of a command and its client that decide about redirection."""
 
-    keys: Sequence[bytes]  # or sharded channels
+    keys: Sequence[bytes]  # the keys, or the sharded channels
     is_write: bool = False
-    is_asking: bool = False  # ASKING was sent just before
-    is_readonly: bool = False  # the client has sent READONLY
+    is_asking: bool = False  # The client has just sent ASKING.
+    is_readonly: bool = False  # The client has sent READONLY.
     is_migrate: bool = False
-    is_sharded: bool = False  # the keys are sharded channels, which cannot be missing
-    is_tls: bool = False  # redirections must name the TLS port
+    is_sharded: bool = False  # The keys are sharded channels, which cannot be missing.
+    is_tls: bool = False  # Redirections must name the TLS port.
 
 
 def redirect(
@@ -129,7 +129,7 @@ def stable_slots(cluster: Cluster, *, for_reads: bool = False) -> int:
 def foreign_slots(cluster: Cluster) -> int:
     """Return the slots that another shard owns, and that this node is not moving."""
     if cluster.myself.is_replica:
-        return 0  # It may not know what its primary is moving.
+        return 0  # A replica may not know which slots its primary is moving.
     owned = 0
     for node in cluster.nodes.values():
         owned |= node.slots

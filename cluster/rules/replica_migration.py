@@ -22,7 +22,7 @@ from pyredis.cluster.model.nodes import Health, KnownNode
 from pyredis.cluster.model.view import Cluster
 from pyredis.cluster.rules import roles
 
-DELAY_MS: Final = 5000  # lets the replicas of a newly promoted primary find it first
+DELAY_MS: Final = 5000  # The wait lets the replicas of a new primary find it first.
 
 
 def migrate(cluster: Cluster) -> None:
@@ -38,7 +38,7 @@ def migrate(cluster: Cluster) -> None:
     for node in cluster.nodes.values():
         if node.primary is not None and Health.FAIL not in (node.health, node.primary.health):
             working.setdefault(node.primary, []).append(node)
-    orphaned_ms = {  # since when each orphaned primary has been so
+    orphaned_ms = {  # the time at which each primary became orphaned
         node: cluster.orphaned_ms.get(node, cluster.now_ms)
         for node in cluster.voters()
         if node.had_replicas and node.health is not Health.FAIL and node not in working

@@ -40,7 +40,7 @@ def why_refused(cluster: Cluster, candidate: KnownNode, request: Message) -> Vot
     # Rule 1. The majority is counted among the primaries with slots.
     if not cluster.myself.is_voter:
         return refuse(Refusal.NOT_A_VOTER)
-    # Rule 2. ``dispatch.py`` has already adopted the request's epoch if it was larger than ours.
+    # Rule 2. ``dispatch.py`` has already adopted the request's epoch if it was the larger one.
     if epoch < cluster.current_epoch:
         return refuse(Refusal.OLD_EPOCH)
     if cluster.last_vote_epoch == epoch:
@@ -72,6 +72,6 @@ def on_vote_request(cluster: Cluster, candidate: KnownNode, request: Message) ->
         cluster.emit(refusal)
         return
     epochs.record_vote(cluster, candidate)
-    candidate.shard.voted_ms = cluster.now_ms  # for rule 4
+    candidate.shard.voted_ms = cluster.now_ms  # Rule 4 needs this time.
     cluster.emit(VoteGranted(candidate.id, cluster.current_epoch))
     cluster.send_after_save(candidate, messages.AUTH_ACK)

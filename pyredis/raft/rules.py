@@ -227,7 +227,7 @@ class Raft:
     def become_follower(self) -> None:
         """Become a follower that knows no leader."""
         if self.role is Role.LEADER:
-            self.reset_election_timer()  # It has not run while this member was the leader.
+            self.reset_election_timer()  # The timer has not run while this member was the leader.
         self.role = Role.FOLLOWER
         self.leader_id = None
 

@@ -28,7 +28,7 @@ from pyredis.sentinel.model.instances import Peer
 from pyredis.sentinel.model.votes import NO_CANDIDATE, Refusal, Tally, Vote, is_down_reply
 from pyredis.sentinel.rules import detection, epochs
 
-DESYNC_MS = 1000  # the most that is added at random to a wait, so that retries do not collide
+DESYNC_MS = 1000  # the largest random addition to a wait, so that retries do not collide
 
 
 # 1. Becoming a candidate

@@ -102,8 +102,9 @@ def commit(group: Group, now_ms: int) -> None:
 
 def reconf_slaves(group: Group, now_ms: int) -> None:
     """Point the other replicas at the target. Redis: ``sentinelFailoverReconfNextSlave``."""
-    # A replica may be unable to serve reads while it synchronizes, so only a few do at a time. One
-    # that fails meanwhile keeps its turn, and can hold up the others until ``failover-timeout``.
+    # A replica may be unable to serve reads while it synchronizes, so only a few do at a time. A
+    # replica that fails meanwhile keeps its turn, and can hold up the others until
+    # ``failover-timeout``.
     syncing = group.replicas_at(Reconf.SENT, Reconf.IN_PROGRESS)
     free_turns = group.settings.parallel_syncs - len(syncing)
     if free_turns > 0:

@@ -12,7 +12,7 @@ from pyredis.sentinel.rules import failover, hello, reconfigure
 def send_periodic_commands(group: Group, now_ms: int) -> None:
     """Reopen lost links, and send what is due. Redis: ``sentinelSendPeriodicCommands``."""
     for member in group.members():
-        member.link.maintain(now_ms, group.settings.down_after_ms)  # reconnects if needed
+        member.link.maintain(now_ms, group.settings.down_after_ms)  # This reconnects if needed.
         if not member.link.is_open or member.link.is_overloaded:
             continue
         if isinstance(member, MonitoredNode) and now_ms >= info_due_ms(group, member):
@@ -54,7 +54,7 @@ def request_info(group: Group, now_ms: int, node: MonitoredNode) -> None:
 
 def _on_info(group: Group, node: MonitoredNode, asked_ms: int, now_ms: int, reply: Reply) -> None:
     """Record a server's INFO, and act on it. Redis: ``sentinelRefreshInstanceInfo``."""
-    if not isinstance(reply, bytes):  # an error reply
+    if not isinstance(reply, bytes):  # The server has replied with an error.
         return
     node.info_asked_ms = asked_ms
     group.record_info(now_ms, node, reply)

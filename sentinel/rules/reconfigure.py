@@ -13,7 +13,7 @@ from pyredis.sentinel.rules import node_commands
 
 def fix_server(group: Group, now_ms: int, node: MonitoredNode) -> None:
     """Correct a server that should be a replica of our primary, if its INFO says otherwise."""
-    if node is group.failover.target:  # We are promoting it ourselves.
+    if node is group.failover.target:  # We are promoting this node ourselves.
         return
     if node.report.is_primary:
         # If it has just been promoted, a hello message will tell us within four periods.

@@ -25,10 +25,10 @@ class Tilt:
 
     def __init__(self, shared: Shared) -> None:
         self.since_ms = 0  # when the last stall or clock jump was detected
-        self.cause: TiltEntered | None = None  # that stall or jump
+        self.cause: TiltEntered | None = None  # the last stall or clock jump
         self.count = 0  # how often TILT has begun
         self._shared = shared
-        self._clock_offset_ms: int | None = None  # wall clock minus monotonic, at the last step
+        self._clock_offset_ms: int | None = None  # wall time minus monotonic time, at the last step
 
     def check(self, now_ms: int, wall_ms: int, due_ms: int | None) -> bool:
         """Check both clocks at the start of a step. Return whether TILT has just begun or ended.

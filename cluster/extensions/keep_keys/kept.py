@@ -30,8 +30,8 @@ class KeptKeys(Extension):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self.unconfirmed = 0  # the slots that we have lost only according to an UPDATE
-        self._unconfirmed_epoch = 0  # our config epoch when the first of these was lost
-        self._claim_epoch = 0  # of the claim that is being applied
+        self._unconfirmed_epoch = 0  # our config epoch when the first of these slots was lost
+        self._claim_epoch = 0  # the config epoch of the claim that is being applied
         self._doubtful = 0  # MIGRATING slots whose keys, from a snapshot, may all have left since
 
     def on_decision(self, decision: events.ClusterDecision) -> None:
@@ -61,7 +61,7 @@ class KeptKeys(Extension):
             if not self.unconfirmed:
                 self._unconfirmed_epoch = myself.config_epoch
             self.unconfirmed |= lost
-            heartbeats.ping(cluster, claimant)  # its PONG will carry its own claim
+            heartbeats.ping(cluster, claimant)  # The PONG will carry the claimant's own claim.
         return 0
 
     def on_loaded(self, foreign: int) -> int:
@@ -82,7 +82,7 @@ class KeptKeys(Extension):
         """Case 4: keep the imported keys until the owners of their slots have been heard."""
         cluster = self.cluster
         self.unconfirmed = slots.without(cluster.delivered_slots, cluster.myself.slots)
-        self._unconfirmed_epoch = old.config_epoch  # Ours is new, so we must not reclaim them.
+        self._unconfirmed_epoch = old.config_epoch  # We must not reclaim with our new epoch.
         cluster.delivered_slots = 0
 
     def _end_doubt(self, claimant: KnownNode) -> None:
@@ -119,7 +119,7 @@ class KeptKeys(Extension):
 
     def may_follow(self, primary: KnownNode) -> bool:
         """Return False while we may have the only copy of keys in slots that we do not own."""
-        if primary.is_successor_of(self.cluster.myself.shard):  # it has been copying them
+        if primary.is_successor_of(self.cluster.myself.shard):  # That node has copied the keys.
             return True
         return not self.unconfirmed and not self._has_imported_keys()
 

@@ -27,8 +27,9 @@ class StaleClaims(Extension):
         super().__init__(cluster)
         self._slots = 0  # our slots when we last looked, in order to notice a change
         self._released = 0  # the slots that our primary has released
-        self._sources: dict[int, KnownNode] = {}  # by slot, of the imports that we have begun
-        self._imported: dict[KnownNode, tuple[int, int]] = {}  # source -> slots, time of the last
+        self._sources: dict[int, KnownNode] = {}  # the source of each slot that we are importing
+        # This maps each source to the slots imported from it, and to the time of the last import.
+        self._imported: dict[KnownNode, tuple[int, int]] = {}
         self._last_claims: dict[KnownNode, int] = {}  # the slots in each node's last claim
         self._unannounced = 0  # the imported slots that we have never heard their source claim
 

@@ -122,9 +122,9 @@ class SparseArray:
         high = max(start, end)
         size = self.slice_size
         for number in self.slices.irange(low // size, high // size, reverse=start > end):
-            each = self.slices[number]
+            touched = self.slices[number]
             base = number * size
-            yield base, each, each.between(low - base, high - base)
+            yield base, touched, touched.between(low - base, high - base)
 
     def backwards_from(self, index: int) -> Iterator[bytes | None]:
         """Yield the positions from ``index`` down to 0, then from the last one down, endlessly."""
