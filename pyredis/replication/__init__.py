@@ -8,7 +8,7 @@ applied the same writes of the stream. These rules maintain it:
 1. A replica's offset counts only complete commands and transactions.
 2. A replica forwards the stream unchanged, so its own replicas count the same bytes.
 3. A promoted replica takes a new replication ID, so different writes never share an ID and offset.
-4. A read-only replica stops at a command that fails, and asks for a full resync. A replica that
+4. A read-only replica stops at a command that fails, and asks for a full sync. A replica that
    accepts writes or evicts keys differs from its primary by configuration, so it may go on.
 
 In reading order, of which the first four files are the algorithm:

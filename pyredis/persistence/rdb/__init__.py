@@ -1,4 +1,4 @@
-"""The RDB format, in which snapshots, full resyncs and DUMP store data.
+"""The RDB format, in which snapshots, full syncs and DUMP store data.
 
 This folder turns data into bytes and back, with ``pyredis.data.codec`` and the classes in
 ``pyredis.data.datatypes``. It opens no file, so the same code serves a disk and a socket. The
