@@ -316,7 +316,7 @@ def test_requests_for_logs_continue_at_a_position(group: WatchedGroup, tmp_path:
         session.answer("log", "node-1", 0, 80, False)
     group.processes["node-1"].log_path.write_text("old new")
     assert session.answer("log", "node-1", 4, 80, False) == ("new", "node-1", 7)
-    session._history += enumerate([Event(0, "", "old"), Event(0, "", "new")], 1)
+    session._recent_events += enumerate([Event(0, "", "old"), Event(0, "", "new")], 1)
     text, _, position = session.answer("log", "", 1, 80, False)
     assert (text.partition(" ")[2], position) == (" > new\n", 2)
     assert session.answer("log", "", 2, 80, False) == ("", "", 2)

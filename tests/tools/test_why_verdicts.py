@@ -6,7 +6,7 @@ import pytest
 
 from pyredis.lab.scenario.parser import parse_scenario
 from pyredis.lab.simulator import Runner
-from pyredis.lab.story.event_log import Journal
+from pyredis.lab.story.event_log import SimEventLog
 from pyredis.tools.why_verdicts import Answers, verdict_on
 
 GROUPS = {
@@ -23,7 +23,7 @@ def verdicts(command: str, steps: str) -> str:
     question = [command, "WHY", "mymaster"] if command == "SENTINEL" else [command, "WHY"]
     found: list[str] = []
     with Runner().simulation(scenario, 1) as run:
-        names = Journal(run.network)
+        names = SimEventLog(run.network)
         run.start()
         for time_us in range(3_000_000, 9_000_000, 50_000):
             run.advance(time_us)
@@ -38,7 +38,7 @@ def verdicts(command: str, steps: str) -> str:
     return "\n".join(found)
 
 
-def parsed(reply: list[bytes], names: Journal) -> Answers:
+def parsed(reply: list[bytes], names: SimEventLog) -> Answers:
     answers = {}
     for topic, value in zip(reply[::2], reply[1::2], strict=True):
         lines = value if isinstance(value, list) else [value]
