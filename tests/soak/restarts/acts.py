@@ -121,6 +121,9 @@ class Acts:
                 self._expect_save(flushed, EMPTY)
             elif flushed.saves:
                 flushed.snapshots.add(EMPTY)
+            elif "no-protection" not in flushed.settings:
+                is_certain = self.machines.is_up(flushed.name) and not flushed.is_full
+                flushed.end_ignored_journal(is_certain=is_certain)
 
     def _expect_save(self, server: Server, data: Data) -> None:
         if server.is_full or not self.machines.is_up(server.name):

@@ -283,6 +283,12 @@ class Server:
         if left != unsaved:
             self.past = replace(self.past, unsaved=merged(exactly(saved), left))
 
+    def end_ignored_journal(self, *, is_certain: bool) -> None:
+        """Note a FLUSHALL without save points, after which a start loads only the snapshot."""
+        if unsaved := self.past.unsaved:
+            saved = exactly(snapshot_data(self.files) or EMPTY)
+            self.past = replace(self.past, unsaved={} if is_certain else merged(saved, unsaved))
+
 
 class Pair:
     """What the judge knows of both servers together. A lone server's replica never starts."""
