@@ -64,9 +64,11 @@ def _enforce_output_limits(engine: Engine, session: Session) -> None:
         hard = min(hard or _UNAUTHENTICATED_MAX_BYTES, _UNAUTHENTICATED_MAX_BYTES)
     if not hard and not soft:
         return
-    if kind == "replica" and hard:
-        # A partial resynchronization can send the whole backlog at once.
-        hard = max(hard, engine.config.repl_backlog_size)
+    if kind == "replica":
+        # A partial resynchronization can send the whole backlog at once, so no limit is lower.
+        backlog_bytes = engine.config.repl_backlog_size
+        hard = max(hard, backlog_bytes) if hard else 0
+        soft = max(soft, backlog_bytes) if soft else 0
     earlier_bytes = session.unsent_bytes  # the unsent output of earlier batches
     held = earlier_bytes + session.held_bytes + session.output_bytes()
     if (replica := session.replica) is not None and replica.is_buffering:

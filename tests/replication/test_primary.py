@@ -392,7 +392,9 @@ def test_stream_buffered_during_a_full_sync_counts_toward_the_limit(
 
 def test_soft_limit_applies_only_after_its_duration() -> None:
     group = Group()
-    primary, replica = group.pair(client_output_buffer_limit="replica 0 16kb 3")
+    primary, replica = group.pair(
+        repl_backlog_size="16kb", client_output_buffer_limit="replica 0 16kb 3"
+    )
     group.wire(replica, primary).held = True
     group.refusing.add("primary")
     for _ in range(30):
@@ -400,6 +402,21 @@ def test_soft_limit_applies_only_after_its_duration() -> None:
     group.wait(2500)
     assert downstream_phases(primary) == [Phase.ONLINE]
     group.wait(1500)
+    assert downstream_phases(primary) == []
+
+
+def test_soft_limit_below_the_backlog_size_is_raised_to_it() -> None:
+    group = Group()
+    primary, replica = group.pair(
+        repl_backlog_size="100kb", client_output_buffer_limit="replica 0 16kb 1"
+    )
+    group.wire(replica, primary).held = True
+    group.refusing.add("primary")
+    primary("SET", "big", "x" * 90_000)
+    group.wait(3000)
+    assert downstream_phases(primary) == [Phase.ONLINE]
+    primary("SET", "big", "x" * 20_000)
+    group.wait(3000)
     assert downstream_phases(primary) == []
 
 
