@@ -210,6 +210,16 @@ def test_aof_can_be_toggled_during_a_rewrite() -> None:
     assert again(server)("MGET", "a", "b", "c", "d") == [b"1", b"2", b"3", b"4"]
 
 
+def test_a_save_can_start_right_after_the_aof_is_turned_off_during_a_rewrite() -> None:
+    server = SimServer(SimDisk(), appendonly="no")
+    server("CONFIG", "SET", "appendonly", "yes")
+    assert info(server, "aof_rewrite_in_progress") == "1"
+    server("CONFIG", "SET", "appendonly", "no")
+    assert info(server, "aof_rewrite_in_progress") == "0"
+    server("BGSAVE")
+    assert info(server, "rdb_bgsave_in_progress") == "1"
+
+
 def test_failed_first_rewrite_is_retried() -> None:
     server = SimServer(SimDisk(), appendonly="no")
     server("CONFIG", "SET", "appendonly", "yes")

@@ -232,7 +232,7 @@ def test_killed_rewrite_child_loses_no_data() -> None:
 def test_rewrite_is_postponed_until_a_killed_child_has_exited() -> None:
     server = SimServer(SimDisk())
     server("BGREWRITEAOF")
-    server("CONFIG", "SET", "appendonly", "no")
+    server.node.child.kill()
     assert server("BGREWRITEAOF") == SCHEDULED
     server.tick()
     assert info(server, "aof_rewrite_in_progress") == "1"

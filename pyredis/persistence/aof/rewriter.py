@@ -255,7 +255,7 @@ class AofRewriter:
         self._state_at_start = ""
         if self.running:
             self._engine.log("notice", f"Killing running AOF rewrite child: {self._child_id}")
-            self._process.kill()
+            self._process.stop()  # The very next command may need a child of its own.
 
     def kill(self) -> None:
         """Kill the rewrite child at shutdown and delete its temporary file."""
