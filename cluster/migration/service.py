@@ -179,7 +179,6 @@ class Migrations(StateMachineComponent):
 
     def _archive(self, task: Task) -> None:
         if task.state is State.COMPLETED:
-            self._service.slot_usage.reset(task.slots)
             # With ``keep-keys``, a source that has only heard of the claim does not trim yet. A
             # restart must not take its keys for the rest of a move key by key.
             given_away = slots.without(task.slots, self.cluster.myself.shard.slots)

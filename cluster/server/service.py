@@ -30,7 +30,7 @@ from pyredis.cluster.model.actions import (
     StopReplicating,
 )
 from pyredis.cluster.model.events import ClusterDecision
-from pyredis.cluster.model.slots import slot_of
+from pyredis.cluster.model.slots import ALL, slot_of
 from pyredis.cluster.rules import heartbeats
 from pyredis.cluster.rules.redirects import foreign_slots
 from pyredis.cluster.server import admin, keys
@@ -326,6 +326,7 @@ class Service(StateMachineComponent):
     def _reroute(self, action: RoutesChanged) -> None:
         """Apply a change of the slot owners or of the cluster state."""
         self.admission.update()
+        self.slot_usage.on_shard_slots(self.cluster.myself.shard.slots)
         self.engine.ks.foreign_slots = foreign_slots(self.cluster)
         if self.engine.ks.unit.depth:
             # The transaction may undo the change: ``--cluster fix`` sends DELSLOTS and ADDSLOTS.
@@ -435,6 +436,11 @@ class ClusterNode(DataNode):
         """Start replication and join the cluster."""
         super().start()
         self.service.start()
+
+    def reset_stats(self) -> None:
+        """Reset the counters of a data node, and the totals of all slots."""
+        super().reset_stats()
+        self.service.slot_usage.reset(ALL)
 
     def delays_shutdown(self) -> bool:
         """Return whether the failover on shutdown is still pending, or a replica is lagging."""

@@ -17,14 +17,14 @@ if TYPE_CHECKING:
 
 
 class SlotUsage:
-    """The totals of each slot since the server started.
+    """The totals of each slot since it came to this shard, or since CONFIG RESETSTAT.
 
     As in Redis, a total grows while its metric is enabled, and survives a change of the setting.
-    It is also kept when the slot moves key by key, but an atomic migration resets it.
     """
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
+        self._shard_slots = 0
         self._spent_ns: Counter[int] = Counter()
         self._bytes_in: Counter[int] = Counter()
         self._bytes_out: Counter[int] = Counter()
@@ -47,6 +47,12 @@ class SlotUsage:
         for totals in (self._spent_ns, self._bytes_in, self._bytes_out):
             for slot in [slot for slot in totals if contains(slots, slot)]:
                 del totals[slot]
+
+    def on_shard_slots(self, slots: int) -> None:
+        """Reset the slots that the shard has gained or lost, given all that it has now."""
+        if moved := slots ^ self._shard_slots:
+            self.reset(moved)
+        self._shard_slots = slots
 
     def _apply_setting(self) -> None:
         enabled = self._engine.config.cluster_slot_stats_enabled
