@@ -25,9 +25,9 @@ Debian's source packages. The first line of the output names the folder with the
 - A failed file runs a second time. That result counts, and the report mentions the first.
 - The clients are Redis' own, but ``pyredis check-aof`` takes the place of redis-check-aof.
 - The tests' reader of an AOF skips the annotations with pyredis' position; see ``util.tcl``.
-- Three files are modified for both servers; ``instances.tcl`` and ``runner.py`` say why.
-  12-master-reboot uses SAVE for BGSAVE, unit/scripting goes on after an error of the script
-  debugger, and unit/latency-monitor has a threshold of 2 ms for 20 ms.
+- Some files are modified for both servers; ``edits.py`` and ``instances.tcl`` say how and why.
+  Tests that load a module written in C are left out.
+- ``known.py`` is complete only for Debian's tests, so a run with --source can report more failures.
 - For Sentinel, the cluster and replication, keep --jobs within the number of cores. On a busy
   machine, servers restart too slowly, or an automatic failover gets ahead of a test: a primary that
   stalls for 3 s while a cluster is created is replaced, and in 11-manual-takeover a replica can be

@@ -41,6 +41,8 @@ _FIELDS: Final = "expects a reply without the fields that Redis has since added"
 _LAZY_COUNT: Final = (
     "counts objects other than values in lazyfreed_objects; pyredis frees them at once"
 )
+_LOG_LINE: Final = "waits for a line of Redis' log that pyredis does not write"
+_MIGRATION: Final = "unit/cluster/atomic-slot-migration"
 
 KNOWN: Final[tuple[Known, ...]] = (
     # The commands
@@ -242,6 +244,65 @@ KNOWN: Final[tuple[Known, ...]] = (
         "integration/replication",
         "replica can handle EINTR if use diskless load",
         "waits for the log line of Redis' software watchdog, a debugging aid that pyredis lacks",
+    ),
+    # Of Redis 8.12's tests, only those are listed whose failure would disturb others.
+    *_rows(
+        _MIGRATION,
+        "steers a migration with DEBUG ASM-FAILPOINT or REPL-PAUSE, which pyredis lacks",
+        "* channel basic error-handling tests*",
+        "Migration will be successful after fail points are cleared",
+        "Client output buffer limit is reached on source side",
+        "Source write pause timeout*",
+        "Sync buffer drain timeout",
+        "Cluster implementation cannot start migrate task temporarily",
+        skip=True,
+    ),
+    *_rows(
+        _MIGRATION,
+        "stops or slows the deletion of keys with DEBUG ASM-TRIM-METHOD, which pyredis lacks",
+        "Simple slot migration with write load",
+        "Test multiple active trim jobs can be scheduled",
+        "Test import task does not start if active trim is in progress for the same slots",
+        "* during active trim should skip keys in trimmed slots",
+        "Pause actions will stop active trimming",
+        "Test fullsync cancels active trim *",
+        "Test importing slots while active-trim is in progress for the same slots on replica",
+        skip=True,
+    ),
+    *_rows(
+        _MIGRATION,
+        "needs a feature that pyredis leaves out: progress fields, BLESS, hash templates, "
+        "compressed bitmaps or stream-stats",
+        "Test CLUSTER MIGRATION STATUS ALL lists all tasks",
+        "ASM * progress*",
+        "*BLESS *",
+        "Slot migration preserves template-encoded hashes",
+        "ASM forwards a live HIMPORT SET *",
+        "ASM forwards config-selected BITOP representation",
+        "Slot *trim * histogram*",
+        skip=True,
+    ),
+    *_rows(_MIGRATION, _LOG_LINE, "Full sync buffer limit is reached on destination *", skip=True),
+    *_rows("unit/cluster/hostnames", _LOG_LINE, "PING with * is rejected", skip=True),
+    Known(
+        "unit/cluster/packet-validation",
+        "PING with an invalid sender address is rejected",
+        _LOG_LINE,
+        skip=True,
+    ),
+    Known(
+        "unit/cluster/packet-validation",
+        "FORGOTTEN_NODE cannot delete the active packet sender",
+        "forges a heartbeat in which a node bans itself, which no node sends; pyredis obeys it",
+        skip=True,
+    ),
+    *_rows(
+        "unit/cluster/cluster-bus-port-protected-mode",
+        "expects a start without tls-cluster to be refused; pyredis protects its bus in another "
+        "way, so it starts, and its daemon would outlive the run",
+        "cluster-bus-port-protected-mode defaults to yes *",
+        "protection is judged after the whole configuration is loaded",
+        skip=True,
     ),
 )
 

@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import Final
 
 from compat.environments import ROOT, cache
+from compat.tcl.edits import EDITS
 from compat.tcl.known import Known
 from compat.tcl.results import Results, parse, pattern
 
@@ -28,7 +29,6 @@ PORT_COUNT: Final = 200
 # These ports and their cluster bus ports are below Linux' ephemeral ports.
 PORT_RANGES: Final = range(13000, 20000, PORT_COUNT)
 _HELPER_PORTS: Final = 40  # test_helper.tcl listens on one of the 32 ports below its base port
-_DEBUGGER: Final = re.compile(rb"(?m)^ {4}r script debug sync\n(?: {4}r eval .*\n)+")
 OUTPUT: Final = "output.txt"
 
 
@@ -96,14 +96,9 @@ class Runner:
         for path in (folder / "tests/instances.tcl", folder / "tests/support/util.tcl"):
             with path.open("a") as framework:
                 framework.write("\n" + Path(__file__).with_name(path.name).read_text())
-        # pyredis has no debugger for scripts. One session with it is outside of any test, so the
-        # refusal of its scripts would end the file.
-        for path in folder.glob("tests/unit/scripting.tcl"):
-            path.write_bytes(_DEBUGGER.sub(rb"catch {\n\g<0>}\n", path.read_bytes()))
-        # One test expects the expiry of a large set to appear in the latency monitor. On a fast
-        # machine, pyredis frees that set in less than the test's threshold of 20 ms.
-        for path in folder.glob("tests/unit/latency-monitor.tcl"):
-            path.write_bytes(path.read_bytes().replace(b"-threshold 20\n", b"-threshold 2\n"))
+        for files, old, new in EDITS:
+            for path in (folder / "tests").glob(files):
+                path.write_bytes(re.sub(old, new, path.read_bytes()))
         (folder / "src").mkdir()
         # Without a file, a test checks the command line, whose last option would swallow ours.
         extra = f'case "$1" in -*) ;; *) set -- "$@" {shlex.join(subject.arguments)} ;; esac'
@@ -156,6 +151,7 @@ def _invocation(
     return [
         "tclsh", "tests/test_helper.tcl", "--single", file, "--clients", "1",
         "--durable", "--dont-clean",
+        "--tags", "-modules",  # these load modules written in C
         "--baseport", str(base_port + _HELPER_PORTS),
         "--portcount", str(PORT_COUNT - _HELPER_PORTS - 1),
         "--config", "pidfile", "redis.pid",  # the default is in /var/run
