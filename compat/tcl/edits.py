@@ -39,14 +39,6 @@ EDITS: Final = (
     Edit("support/util.tcl", rb"restore \$k 0 \[empty_roaring\w+\]", rb"setbit $k 0 0"),
     # The basic test of atomic migration also tries BLESS, which pyredis lacks.
     Edit("unit/cluster/atomic-slot-*.tcl", rb"(?m)^ *(R 0|assert_equal .*) bless .*$", rb""),
-    # One test sets a maxmemory that leaves no room for the backlog to grow. It relies on earlier
-    # tests, which are skipped, to have filled the backlog.
-    Edit(
-        "unit/cluster/atomic-slot-*.tcl",
-        rb'test "Eviction does not evict keys in importing slots" \{\n',
-        rb"\g<0>R 1 set [slot_key 5462 filler] [string repeat x 2000000]\n"
-        rb"wait_for_ofs_sync [Rn 1] [Rn 4]\n",
-    ),
     # Servers would connect to these addresses, which may belong to somebody on the local network.
     Edit("sentinel/tests/includes/sentinel.conf", rb"10\.0\.0\.1", rb"127.0.0.100"),
     Edit("unit/cluster/announced-endpoints.tcl", rb"192\.168\.1\.100", rb"127.0.0.100"),

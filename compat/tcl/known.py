@@ -282,6 +282,19 @@ KNOWN: Final[tuple[Known, ...]] = (
         "Slot *trim * histogram*",
         skip=True,
     ),
+    Known(
+        _MIGRATION,
+        "Destination node main channel timeout when waiting stream EOF",
+        "expects the child of a stopped source to send the snapshot; here the parent sends it",
+        skip=True,
+    ),
+    Known(
+        _MIGRATION,
+        "Eviction does not evict keys in importing slots",
+        "expects all keys to be evicted under a maxmemory that leaves the backlog no room to grow; "
+        "pyredis evicts none if the server would stay full",
+        skip=True,
+    ),
     *_rows(_MIGRATION, _LOG_LINE, "Full sync buffer limit is reached on destination *", skip=True),
     *_rows("unit/cluster/hostnames", _LOG_LINE, "PING with * is rejected", skip=True),
     Known(
