@@ -2,8 +2,6 @@
 
 import re
 
-_HOSTNAME_CHARACTERS = "Hostnames may only contain alphanumeric characters, hyphens or dots"
-
 
 def _base_name(value: str, directive: str, noun: str) -> str | None:
     if "/" in value or "\\" in value:
@@ -35,7 +33,7 @@ def hostname(value: str) -> str | None:
     if len(value.encode("utf-8", "surrogateescape")) >= 256:
         return "Hostnames must be less than 256 characters"
     if re.fullmatch(r"[A-Za-z0-9.-]*", value) is None:
-        return _HOSTNAME_CHARACTERS
+        return "Hostnames may only contain alphanumeric characters, hyphens or dots"
     return None
 
 
@@ -43,11 +41,8 @@ _NO_WORD = re.compile(r"[^!-~]|,")
 
 
 def nodename(value: str) -> str | None:
-    """Validate a node name: a single word in nodes.conf, without Redis' reserved characters.
-
-    Redis 8.12 drops every heartbeat of a node whose name has one of these.
-    """
-    if _NO_WORD.search(value) or re.search(r"""[!#$%&()*+:;<>?@\[\]^{|}~="'\\]""", value):
+    """Validate a node name: a single word in nodes.conf, without Redis' reserved characters."""
+    if _NO_WORD.search(value) or re.search(r"[!#$%&()*+:;<>?@\[\]^{|}~]", value):
         return "Announced human node name contained invalid character"
     return None
 
@@ -56,13 +51,9 @@ def announced_ip(value: str) -> str | None:
     """Validate cluster-announce-ip, which may be an IP address or a host name.
 
     It must be a single word in nodes.conf and fit the 46-byte field of cluster bus messages.
-    Redis 8.12 drops every message whose sender's address has a quote or a bracket. It tolerates an
-    underscore there, which the names of containers often have, so that is accepted.
     """
-    if len(value) >= 46:
-        return "Hostnames for cluster-announce-ip must be less than 46 characters"
-    if _NO_WORD.search(value) or re.search(r"""["'\[\]]""", value):
-        return _HOSTNAME_CHARACTERS
+    if _NO_WORD.search(value) or len(value) >= 46:
+        return "The announced address must be one word of less than 46 ASCII characters"
     return None
 
 

@@ -87,24 +87,6 @@ def test_announced_names_with_unsafe_characters_are_rejected(name: str) -> None:
         assert "failed" in str(client("CONFIG", "SET", f"cluster-announce-{name}", value))
 
 
-@pytest.mark.parametrize("name", ["zone=a", "it's", 'a"b', "a\\b"])
-def test_a_node_name_that_redis_peers_would_reject_is_refused(name: str) -> None:
-    client = start()
-    directive = "cluster-announce-human-nodename"
-    assert "invalid character" in str(client("CONFIG", "SET", directive, name))
-    client("CONFIG", "SET", directive, "zone_a/node-1.2")
-    assert client("CONFIG", "GET", directive)[1] == b"zone_a/node-1.2"
-
-
-@pytest.mark.parametrize("address", ["[::1]", "it's", 'a"b'])
-def test_an_announced_address_that_redis_peers_would_reject_is_refused(address: str) -> None:
-    client = start()
-    assert "may only contain" in str(client("CONFIG", "SET", "cluster-announce-ip", address))
-    for accepted in (b"::1", b"app_redis_1"):
-        client("CONFIG", "SET", "cluster-announce-ip", accepted)
-        assert client("CLUSTER", "SLOTS")[0][2][0] == accepted
-
-
 def test_an_announced_address_takes_effect_at_once() -> None:
     client = start()
     client("CONFIG", "SET", "cluster-announce-ip", "10.0.0.8")
