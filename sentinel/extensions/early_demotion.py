@@ -59,7 +59,8 @@ class EarlyDemotion(Extension):
         group, link = self.group, node.link
         is_blocked = node.report.is_failing_over and link.ping_pending_since_ms is not None
         if is_blocked and link.commands.since_ms < group.switched_ms:
-            # Its FAILOVER command blocks a PUBLISH of ours, and SLAVEOF would wait behind that.
+            # The server's FAILOVER command pauses writes, so it blocks this Sentinel's PUBLISH. The
+            # unanswered PING waits behind that on the same connection, and so would SLAVEOF.
             link.reconnect(now_ms)
             return now_ms
         changed_ms = max(group.switched_ms, node.up_since_ms, node.commanded_ms)

@@ -97,7 +97,8 @@ def _flush(ctx: Context, dbs: Iterable[Database], mode: tuple[bytes, ...]) -> Re
     flush(ctx, dbs, lazy=lazy or waits)
     if not waits:
         return OK
-    ctx.engine.flush_deferred()  # as in Redis, a client that waits is told to invalidate first
+    # As in Redis, a client that caches keys gets their invalidation before it has to wait.
+    ctx.engine.send_deferred()
     lazyfree.run()  # one step usually frees everything
     if lazyfree.freed_databases == lazyfree.queued_databases:
         return OK

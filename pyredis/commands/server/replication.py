@@ -186,11 +186,11 @@ def replconf(ctx: DataContext, *args: bytes) -> Reply:
             return NO_REPLY
         if word == b"snapshot":
             return node.guard.take_back.on_piece(session, value)
-        _describe_replica(replica, option, value)
+        _store_option(replica, option, value)
     return OK
 
 
-def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> None:
+def _store_option(replica: AttachedReplica, option: bytes, value: bytes) -> None:
     """Record what a replica says about itself in an option of REPLCONF. Raises Error."""
     match option.lower():
         case b"listening-port":
@@ -200,7 +200,7 @@ def _describe_replica(replica: AttachedReplica, option: bytes, value: bytes) -> 
         case b"capa":
             replica.capabilities |= {_text(value).lower()} & _CAPABILITIES
             name, _, text = _text(value).lower().partition("=")
-            if name in GUARD_WORDS:
+            if name in GUARD_WORDS:  # These say which data the replica can give back after a crash.
                 replica.offers[name] = text
         case b"rdb-only":
             replica.rdb_only = integer_in(value, 0, 1) == 1

@@ -53,7 +53,8 @@ class Contexts:
         for_clients = server_context(config) if config.tls_port else None
         has_bus = config.tls_cluster and config.cluster_enabled
         for_bus = server_context(config, for_nodes=True) if has_bus else None
-        # Otherwise the old context stays, since a link that needs it may be about to open.
+        # With both settings off, the old context stays, because a link that was asked for while one
+        # of them was on may be about to open.
         if config.tls_replication or config.tls_cluster:
             self.outgoing = _client_context(config)
         self.for_clients = for_clients
