@@ -63,8 +63,9 @@ class PositionAnnotations:
         if not (is_due and self.is_behind) or (position := self.source()) is None:
             return
         if position.history != self._history:
-            if has_stream and is_fresh and position.history != self._before.history:
-                # If a power cut tears this batch, what is left must count in the new history.
+            if is_fresh and position.history != self._before.history:
+                # If a power cut tears this batch, what is left must count in the new history. That
+                # holds without a stream too, since a replica may copy the data before the fsync.
                 start = position.forks[0][1] if position.forks else 0
                 buffer.insert(0, annotation(position._replace(offset=start)))
             buffer.append(annotation(position))
