@@ -130,12 +130,19 @@ def test_a_move_ends_all_work_in_the_previous_directory(
     server = movable(old, new, monkeypatch)
     server("CONFIG", "SET", "appendonly", appendonly)
     server("BGREWRITEAOF")
+    rewriting = server.node.child.process_id
     server("CONFIG", "SET", "dir", str(new))
     server("SET", "later", 1)
-    assert server.children.killed
+    assert server.node.child.process_id != rewriting != 0
+    assert not list(old.rglob("temp-rewrite*"))
     assert not any(b"later" in path.read_bytes() for path in old.rglob("*.incr.aof"))
     assert server.node.aof.files.manifest.empty
     assert server.node.aof.off == (appendonly == "no")
+    server.children.finish()
+    server.tick()
+    assert any(b"later" in path.read_bytes() for path in new.rglob("*.incr.aof")) == (
+        appendonly == "yes"
+    )
 
 
 # While loading
