@@ -155,12 +155,6 @@ KNOWN: Final[tuple[Known, ...]] = (
         "expects DEBUG OBJECT to show a compressed list; pyredis does not compress lists in memory",
     ),
     # Persistence
-    *_rows(
-        "integration/aof-multi-part",
-        "starts two servers that save to the same dump.rdb; pyredis refuses the second",
-        "Multi Part AOF can upgrade when when two redis share the same server dir*",
-        skip=True,
-    ),
     Known(
         "integration/aof",
         "Allow changing appendonly config while loading from * on startup",
