@@ -53,7 +53,7 @@ services:
 
   haproxy:
     profiles: [proxies]
-    image: docker.io/library/haproxy:2.6
+    image: docker.io/library/haproxy:3.4
     restart: unless-stopped
     command: [haproxy, -W, -db, -f, /etc/haproxy/haproxy.cfg]
     environment:
@@ -65,7 +65,7 @@ services:
     profiles: [proxies]
     build:
       dockerfile_inline: |
-        FROM docker.io/library/debian:12-slim
+        FROM docker.io/library/debian:13-slim
         RUN apt-get update && apt-get install -y --no-install-recommends nutcracker
     user: "65534:65534"
     restart: unless-stopped
