@@ -1,7 +1,7 @@
 # What all pyredis containers have in common; sentinel.yaml and cluster.yaml extend it.
 services:
   server:
-    image: pyredis:2.0.0
+    image: pyredis:2.1.0
     pull_policy: never # it is built by the first service of each file
     restart: unless-stopped
     environment:

@@ -7,4 +7,4 @@ resources:
   - create.yaml
   - network.yaml
 images:
-  - {name: pyredis, newName: registry.example.com/pyredis, newTag: 2.0.0}
+  - {name: pyredis, newName: registry.example.com/pyredis, newTag: 2.1.0}

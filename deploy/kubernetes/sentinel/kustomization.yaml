@@ -8,4 +8,4 @@ resources:
   - autoscaler.yaml
   - network.yaml
 images:
-  - {name: pyredis, newName: registry.example.com/pyredis, newTag: 2.0.0}
+  - {name: pyredis, newName: registry.example.com/pyredis, newTag: 2.1.0}
