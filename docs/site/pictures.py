@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from playwright.sync_api import Page, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 from pyredis.course.web.api import with_course
 from pyredis.lab.scenario.parser import parse_scenario
@@ -72,7 +72,7 @@ def draw_lesson(page: Page, url: str) -> None:
 
 
 def draw_sandbox(page: Page, url: str) -> None:
-    """Write ``sandbox.png``: a Sentinel's menu during a failover."""
+    """Write ``sandbox.png``: the cause of an election during a failover."""
     page.set_viewport_size({"width": 1600, "height": 900})
     page.goto(url)
     page.get_by_role("button", name="Add a client").click()
@@ -81,7 +81,7 @@ def draw_sandbox(page: Page, url: str) -> None:
     page.get_by_role("menuitem", name="Kill", exact=True).click()
     page.wait_for_selector('.sandbox:not([aria-busy="true"]) .chip.harm')
     page.get_by_role("button", name="became the leader").last.click()
-    page.click('[data-node="s1"] .name')
+    expect(page.get_by_text("Looking for its cause")).to_be_hidden(timeout=120_000)
     page.screenshot(path=DOCS / "sandbox.png")
 
 
