@@ -210,6 +210,7 @@ def test_stop_keeps_a_server_that_cannot_save(
 ) -> None:
     server = start(f"--keep={tmp_path / 'a'}", "--appendonly", "no")
     server.ask("SET", "unsaved", "1")
+    os.remove("a/dump.rdb")
     os.mkdir("a/dump.rdb")
     assert cli.main(["up", "stop"], "pyredis") == 1
     assert "node-1 could not save" in capsys.readouterr().err
