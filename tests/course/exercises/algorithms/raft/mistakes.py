@@ -101,7 +101,9 @@ MISTAKES = {
         "            self.leader_id =",
     ),
     "a deposed leader does not start its timer": Mistake(
-        "reset-timer", "self.reset_election_timer()  # It has not run", "pass  # It has not run"
+        "reset-timer",
+        "self.reset_election_timer()  # The timer has not run",
+        "pass  # The timer has not run",
     ),
     "any term is adopted, also an earlier one": Mistake(
         "later-term", "if term > self.current_term:", "if term != self.current_term:"
@@ -224,7 +226,7 @@ MISTAKES = {
     # Mistakes that seldom do harm in a random run
     "stepping down clears the vote": Mistake(
         "one-vote",
-        "self.reset_election_timer()  # It has not run",
+        "self.reset_election_timer()  # The timer has not run",
         "self.reset_election_timer(); self.voted_for = None; self.persist()  #",
     ),
     "a leader needs all votes but one": Mistake(
@@ -284,7 +286,7 @@ MISTAKES = {
     ),
     "a deposed leader clears the vote on its disk": Mistake(
         "save-vote",
-        "  # It has not run",
+        "  # The timer has not run",
         "; self.actions.append(Save(self.current_term, None, *self.log.take_changes()))  #",
     ),
     "terms are compared by identity": Mistake(
