@@ -127,7 +127,9 @@ def start_from_journal(run: Run, size: int) -> Cost:
             return spent_s
 
     commands = list(mixed_keys(run.rng, size))
-    return run.best(crash(OURS, "--save", "3600 1"), crash(REDIS, "--appendonly", "yes"))
+    # With everysec, Redis holds writes back in memory while its disk is busy; a kill loses them.
+    aof = "--appendonly", "yes", "--appendfsync", "no"
+    return run.best(crash(OURS, "--save", "3600 1"), crash(REDIS, *aof))
 
 
 @row("SAVE, {} keys", *_KEYS)
