@@ -49,7 +49,8 @@ def draw_stories(page: Page) -> None:
     scenario = readme.partition('title="partition.txt"\n')[2].partition("```")[0]
     scenario += "title A failover behind a partition\nview streams votes epochs\n"
     story = record(parse_scenario(scenario), seed=1).story
-    film = export(page, story, "t=3", "film(3e6, 22e6)")
+    # The first frame is at a moment when no write is on its way to the replicas.
+    film = export(page, story, "t=3.5", "film(3.5e6, 22e6)")
     (DOCS / "failover.svg").write_text(film, encoding="utf-8")
 
     _, story = recording = record(read_scenario("first-failover")[1], seed=1)

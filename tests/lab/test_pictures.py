@@ -317,7 +317,7 @@ def test_the_animation_of_the_readme_plays(browser: Any) -> None:
     assert "<script" not in path.read_text("utf-8")
     page = browser.new_page()
     page.goto(path.as_uri())
-    frames = [" | ".join(page.evaluate(SHOWN_AT, seconds)) for seconds in range(36)]
+    frames = [" | ".join(page.evaluate(SHOWN_AT, step / 4)) for step in range(4 * 44)]
     page.close()
     stages = ("only here", "votes, needs 2", "two primaries!", "writes lost")
     beginnings = [next(at for at, each in enumerate(frames) if word in each) for word in stages]
