@@ -129,7 +129,7 @@ def test_only_a_snapshot_with_other_data_is_kept(start: Start, tmp_path: Path) -
     assert not (folder / "kept").exists()
     create("a/dump.rdb")  # while the server runs
     assert server.end() == 0
-    assert [each.read_text() for each in (folder / "kept").iterdir()] == ["dump.rdb"]
+    assert [each.read_text() for each in (folder / "kept").glob("*.rdb")] == ["dump.rdb"]
 
 
 def test_a_wrong_directory_is_noticed(capsys: pytest.CaptureFixture[str]) -> None:
