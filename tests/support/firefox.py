@@ -49,7 +49,16 @@ class Firefox:
         _wait(lambda: self.evaluate(script), script)
 
     def click(self, selector: str, text: str = "") -> None:
-        self.find(selector, text).click()
+        """Click an element. As in Playwright, it is found again if the page has just redrawn it."""
+        from marionette_driver.errors import StaleElementException
+
+        def has_clicked() -> bool:
+            with contextlib.suppress(StaleElementException):
+                self.find(selector, text).click()
+                return True
+            return False
+
+        _wait(has_clicked, f"{selector} to click")
 
     def fill(self, selector: str, text: str) -> None:
         """Replace the content of a field by typing."""
