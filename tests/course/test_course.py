@@ -39,6 +39,7 @@ def blocks(document: Document, kind: str) -> list:
 
 
 @pytest.mark.sample(1)
+@pytest.mark.timeout(400)  # The task of the lesson on gossip simulates a cluster seventeen times.
 @pytest.mark.parametrize("document", LESSONS + PITFALLS, ids=name_of)
 def test_all_claims_hold(document: Document) -> None:
     assert [*check_document(document)] == []
