@@ -93,6 +93,11 @@ def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
         (2, f"{SAVED}backup a; save a; wait; cut a; restore a snapshot; start a"),
         (43494, f"{SAVED}kill a; start a no-save; flush; cut a; start a"),
         (53389, "start a; write; start b; write; cut a; start a"),
+        (
+            61834,
+            f"{PAIR}kill b; save a; backup a; restore b snapshot mv; delete newest; start b; "
+            "kill a; start a",
+        ),
     ],
 )
 def test_a_sequence_that_once_failed(seed: int, text: str) -> None:

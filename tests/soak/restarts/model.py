@@ -204,8 +204,8 @@ class Server:
         self.served += [(now_s, passed) for passed in self.passed]
         if not self.served or data != self.data:
             self.served.append((now_s, data))
+        self.must_keep = self.must_keep.difference(data, *self.passed)
         self.outcomes, self.passed = exactly(data), []
-        self.must_keep -= data
 
     def note_save(self, files: Files, listing: Listing) -> None:
         """Note that the server has written the snapshot in ``files``."""
