@@ -104,6 +104,27 @@ def test_a_sequence_that_once_failed(seed: int, text: str) -> None:
     assert_passes(run(parse(text), seed))
 
 
+KNOWN_FAILURES = {
+    "start a; write; kill a; start a aof no-protection; cut a; start a": (
+        "with protect-files no, a run with an AOF leaves an old journal, which a later start loads"
+    ),
+    f"{PAIR}remove b journal; failover; kill b; start b": (
+        "a journal that was deleted less than a second before a crash counts as a reset"
+    ),
+}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        pytest.param(text, marks=pytest.mark.xfail(strict=True, raises=AssertionError, reason=why))
+        for text, why in KNOWN_FAILURES.items()
+    ],
+)
+def test_a_sequence_that_is_known_to_fail(text: str) -> None:
+    assert_passes(run(parse(text)))
+
+
 SHOWN_BY = {
     "late-journal": "start a; write; write; kill a; start a",
     "one-segment": f"{SAVED}crash a; save a; start a",
