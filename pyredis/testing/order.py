@@ -111,7 +111,7 @@ class Order:
     def _combination(self, handler: Handler, ctx: Context, *keys: bytes) -> Any:
         # Redis collects the result in a hash table, unless all sets are small and hold integers.
         reply = handler(ctx, *keys)
-        if all(getattr(_value(ctx, key), "form", INTSET) == INTSET for key in keys):
+        if all(getattr(_value(ctx, key), "encoding_id", INTSET) == INTSET for key in keys):
             return reply
         return type(reply)(sorted(reply, key=self._rank))
 
