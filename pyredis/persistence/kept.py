@@ -86,7 +86,7 @@ class Kept:
                     folder.sync_directory()
 
     def keep(self, what: str, identity: str, files: Mapping[str, Content]) -> bool:
-        """Keep files as one copy, unless a copy with this ``identity`` exists already.
+        """Keep files as one copy, unless a complete copy with this ``identity`` exists already.
 
         ``what`` describes them in the log. Return False if a copy is wanted, but cannot be made.
         """
@@ -95,11 +95,14 @@ class Kept:
             return True
         own_copies = self._own_copies()
         checksum = f"{zlib.crc32(identity.encode()):08x}"
-        if any(names[0].split("-")[1] == checksum for names in own_copies):
+        is_aof = first_name.startswith(self._engine.config.appendfilename)
+        tag = f"{checksum}-{self._aof_tag if is_aof else ''}"
+        # The files are added one by one, so a crash can leave a copy that lacks some of them.
+        wanted = {tag + name for name in files}
+        if any(wanted <= {name.partition("-")[2] for name in names} for names in own_copies):
             return True
         last_number = max((int(names[0].split("-")[0]) for names in self.copies()), default=0)
-        is_aof = first_name.startswith(self._engine.config.appendfilename)
-        prefix = f"{last_number + 1}-{checksum}-{self._aof_tag if is_aof else ''}"
+        prefix = f"{last_number + 1}-{tag}"
         if not self._put(folder, what, prefix, files):
             return False
         path = f"{FOLDER}/{prefix}{first_name}"

@@ -119,7 +119,11 @@ class Loading:
 
     @property
     def done(self) -> bool:
-        """Whether the end of the RDB data has been reached. Any further input is in ``rest``."""
+        """Whether the end of the RDB data has been parsed. Any further input is in ``rest``.
+
+        This can be False after the last chunk, because the reader postpones a large value until
+        more input arrives, or until ``end_input``.
+        """
         return self._loader.reader.done
 
     @property
@@ -190,6 +194,15 @@ class Loading:
         finally:
             self._log_metadata()
 
+    def end_input(self) -> None:
+        """Parse the rest of the input, and change nothing in the server. Raises LoadError."""
+        try:
+            self._loader.end_input()
+        except RdbError as error:
+            raise _load_error(error) from error
+        finally:
+            self._log_metadata(at_end=True)
+
     def finish(self, *, flush: bool = True, merge: bool = False) -> Dataset:
         """Complete the load, install the file's function libraries and return the staged dataset.
 
@@ -197,12 +210,8 @@ class Loading:
         already exists is an error, unless ``merge`` is set. Raises LoadError, with nothing changed.
         """
         engine = self._engine
-        try:
-            dataset = self._loader.finish()
-        except RdbError as error:
-            raise _load_error(error) from error
-        finally:
-            self._log_metadata(at_end=True)
+        self.end_input()
+        dataset = self._loader.finish()
         duplicate = None if flush or merge else dataset.find_conflict(engine.ks)
         if duplicate is not None:
             raise LoadError(f"RDB has duplicated key {_shown(duplicate)}")

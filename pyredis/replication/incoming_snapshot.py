@@ -181,9 +181,9 @@ class IncomingSnapshot:
             if pause_s is not None:
                 self._next_ms = self._engine.monotonic_ms + round(pause_s * 1000)
                 return None
+            loading.end_input()  # A damaged snapshot replaces nothing, so nothing is kept for it.
             self.position = position_in(as_fields(loading.aux))
-            if loading.done:
-                self._loader.files.keep_data(self.position)
+            self._loader.files.keep_data(self.position)
             return self._loader.install_dataset(
                 loading,
                 lazily=self._engine.config.replica_lazy_flush,

@@ -50,6 +50,8 @@ def test_a_generated_sequence_breaks_no_rule_at_any_crash_point(seed: int) -> No
         f"{PAIR}away; nosave a; start a; write; crash b; back; stop a; start b",
         "start a no-journal; start b; write; kill a; crash a; start a; start a",
         f"{PAIR}crash a; nosave a; start a",
+        "start a rewrites; write; write; write; wait; write; wait; write; kill a; "
+        "remove a snapshot; crash a; start a; start a",
     ],
 )
 def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
@@ -97,6 +99,16 @@ def test_a_server_may_crash_at_each_disk_operation(text: str) -> None:
             61834,
             f"{PAIR}kill b; save a; backup a; restore b snapshot mv; delete newest; start b; "
             "kill a; start a",
+        ),
+        (
+            85184308,
+            "start a; start b diskless-load; write; stop a; start a; stop a; remove a folder; "
+            "start a",
+        ),
+        (
+            85184345,
+            "start a; write; cut a; start a; write; kill a; remove a snapshot; crash a kill 1; "
+            "start a; start a",
         ),
     ],
 )

@@ -388,6 +388,19 @@ def test_a_primary_without_its_folder_is_new_and_the_replica_keeps_its_data(is_w
     assert replica.logged("is kept as kept/1-")
 
 
+def test_a_replica_keeps_its_data_if_the_new_snapshot_ends_with_a_large_value() -> None:
+    """The reader postpones a value that spans several chunks, perhaps until the input ends."""
+    group, primary, (replica,) = group_of(1, SAVES, **SAVES)
+    before = fill(primary)
+    group.refusing.add(primary.name)
+    crash(primary, "folder")
+    noise = random.Random(1)
+    primary("SADD", "large", *(noise.randbytes(40) for _ in range(5000)))
+    group.refusing.clear()
+    recover(group, primary.digest())
+    assert kept(replica) == before
+
+
 def test_flushall_deletes_what_a_replica_has_kept() -> None:
     group, primary, (replica,) = group_of(1, SAVES, **SAVES)
     primary("SET", "token", "secret")

@@ -173,12 +173,16 @@ class Loader:
         for event in self.reader.feed(chunk):
             self._take(event)
 
-    def finish(self) -> Dataset:
-        """Signal end of input and return the dataset. Raises RdbError if the file is truncated."""
+    def end_input(self) -> None:
+        """Parse what the reader has postponed. Raises RdbError if the file is truncated."""
         for event in self.reader.finish():
             self._take(event)
         if not self.reader.done:
             self.reader.finish()  # raises the error that has followed these events
+
+    def finish(self) -> Dataset:
+        """End the input and return the dataset. Raises RdbError if the file is truncated."""
+        self.end_input()
         if self.reader.blessed:
             self._dataset.caveats.append(
                 f"Keys that BLESS protected: {self.reader.blessed}. They are loaded, but can be "
