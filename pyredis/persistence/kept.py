@@ -97,10 +97,13 @@ class Kept:
         checksum = f"{zlib.crc32(identity.encode()):08x}"
         is_aof = first_name.startswith(self._engine.config.appendfilename)
         tag = f"{checksum}-{self._aof_tag if is_aof else ''}"
-        # The files are added one by one, so a crash can leave a copy that lacks some of them.
-        wanted = {tag + name for name in files}
-        if any(wanted <= {name.partition("-")[2] for name in names} for names in own_copies):
-            return True
+        for names in own_copies:
+            found = {name.partition("-")[2] for name in names}
+            # The files are added one by one, so a crash can leave a copy that lacks some of them.
+            if found >= {tag + name for name in files}:
+                return True
+            if is_aof and f"{checksum}-{self._engine.config.dbfilename}" in found:
+                return True  # The same data has been kept as a snapshot.
         last_number = max((int(names[0].split("-")[0]) for names in self.copies()), default=0)
         prefix = f"{last_number + 1}-{tag}"
         if not self._put(folder, what, prefix, files):
