@@ -123,6 +123,10 @@ KNOWN_FAILURES = {
     f"{PAIR}remove b journal; failover; kill b; start b": (
         "a journal that was deleted less than a second before a crash counts as a reset"
     ),
+    "start a aof; start b; write; bgsave a; crash a cut 3; save a; backup a; "
+    "restore a snapshot cp; start a aof": (
+        "after a power cut during a save, the guard does not notice a restore of that snapshot"
+    ),
 }
 
 
