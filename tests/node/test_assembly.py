@@ -174,6 +174,6 @@ def test_rarely_needed_modules_are_not_imported() -> None:
             )
             pytest.fail(
                 f"{failed.stderr}\nEvery server would import {module} at its start. Import it "
-                "in the function that needs it, under `with importing():` (see CONTRIBUTING.md).",
+                "in a cached function, under `with importing():` (see CONTRIBUTING.md).",
                 pytrace=False,
             )

@@ -92,3 +92,31 @@ def test_a_full_search_may_follow_a_partial_one() -> None:
         with unpatched():
             assert os.listdir is listdir
         assert os.listdir is patch
+
+
+@pytest.mark.parametrize(
+    "commands",
+    [
+        ["DEBUG DIGEST"],
+        ["DEBUG DIGEST-VALUE document"],
+        ["HOTKEYS START METRICS 1 CPU", "HOTKEYS STOP"],
+        ["JSON.GET document $..[?(@.id=={round})]"],
+    ],
+    ids=" ".join,
+)
+def test_only_the_first_request_searches_all_modules_for_patches(commands, monkeypatch) -> None:
+    searches = []
+
+    def guard(*only):
+        searches.append(only)
+        return unpatched(*only)
+
+    monkeypatch.setattr(starting, "guards", [guard])
+    with Server(enable_debug_command="yes") as server:
+        client = server.client()
+        client.execute_command("JSON.SET", "document", "$", "[]")
+        for number in range(2):
+            searches.clear()
+            for command in commands:
+                client.execute_command(*command.format(round=number).split())
+        assert () not in searches

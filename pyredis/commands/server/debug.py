@@ -13,7 +13,7 @@ from binascii import crc_hqx
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from pyredis.base.starting import importing
+from pyredis.base.starting import load
 from pyredis.commands.args import INT64_MAX, integer, integer_in
 from pyredis.commands.data.objects import announced_encoding
 from pyredis.commands.server.config import allowed, rewrite
@@ -409,24 +409,20 @@ def _aof_flush_sleep(ctx: DataContext, duration_us: bytes) -> Reply:
 @_sub("DIGEST")
 def _digest(ctx: Context) -> Reply:
     """Return a digest of the whole dataset. Equal datasets have equal digests."""
-    with importing():
-        from pyredis.data.keyspace.digest import data_digest
-
+    data_digest = load("pyredis.data.keyspace.digest").data_digest
     return Simple(data_digest(ctx.ks.dbs, ctx.engine.release).hex().encode())
 
 
 @_sub("DIGEST-VALUE", 0, 1 << 40, usage="<key> [<key> ...]")
 def _digest_value(ctx: Context, *keys: bytes) -> Reply:
     """Return a digest of the value of each key."""
-    with importing():
-        from pyredis.data.datatypes.digest import ZERO
-        from pyredis.data.keyspace.digest import value_digest
-
+    zero = load("pyredis.data.datatypes.digest").ZERO
+    value_digest = load("pyredis.data.keyspace.digest").value_digest
     digests: list[Reply] = []
     for key in keys:
         value = ctx.db.data.get(key)  # as in Redis, an expired key counts until it is deleted
         digest = (
-            ZERO if value is None else value_digest(ZERO, ctx.db, key, value, ctx.engine.release)
+            zero if value is None else value_digest(zero, ctx.db, key, value, ctx.engine.release)
         )
         digests.append(Simple(digest.hex().encode()))
     return digests

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from pyredis.base.starting import importing
+from pyredis.base.starting import load
 from pyredis.commands.args import INT32_MAX, integer_in, syntax_error
 from pyredis.commands.help import help_reply
 from pyredis.engine.context import Context
@@ -38,12 +38,10 @@ def hotkeys_start(
     ctx: Context, *args: bytes, slot_of: Callable[[bytes], int] | None = None
 ) -> Reply:
     """Starts tracking, and discards earlier results. All commands are slower until it stops."""
-    with importing():
-        from pyredis.engine.hot_keys import HotKeys, Options
-
+    tracking = load("pyredis.engine.hot_keys")
     if _is_active(ctx):
         raise Error("ERR hotkey tracking session already in progress")
-    options = Options(_metrics(args))
+    options = tracking.Options(_metrics(args))
     at = 2 + int(args[1])
     while at < len(args):
         word = args[at].upper()
@@ -65,7 +63,7 @@ def hotkeys_start(
             syntax_error()
         at += 2
     engine = ctx.engine
-    engine.hot_keys = HotKeys(
+    engine.hot_keys = tracking.HotKeys(
         ctx.ks, engine.host, engine.observe_calls, engine.clock_ns, options, slot_of
     )
     return OK

@@ -93,7 +93,7 @@ def _standard_syntax(text: str) -> str:
 @lru_cache(maxsize=256)
 def _compile(text: str) -> Selector:
     try:
-        with importing():  # the library calls functions of ``json``, which a test may have mocked
+        with importing(only=("json", "re")):  # A test may have mocked what the library calls.
             query = _ENVIRONMENT.compile(_standard_syntax(text))
         assert isinstance(query, JSONPath)
         return translate(query)
