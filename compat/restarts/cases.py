@@ -378,6 +378,14 @@ CASES = (
         "empty, empty",
     ),
     Case(
+        "lost-folder-large-value",
+        (*PAIR, *SECURE),
+        f"{_BOTH}add a old 5000; pause b; kill a; remove a *; start a; add_set a 20000; "
+        "resume b; look a; files b",
+        "big=1, big=1 old=5000",
+        "big=1, big=1",
+    ),
+    Case(
         "import-before-the-replica",
         (*GROUPS, *UNPRIVILEGED),
         f"{_BOTH}add a old 100; stop b; stop a; remove a [!n]*; start a; add a new 5000; start b; "

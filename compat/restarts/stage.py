@@ -287,6 +287,11 @@ class Stage:
         values = (random.randbytes(int(size)) if size else "v" for _ in range(int(count)))
         self._write(name, [("SET", _key(batch, n), value) for n, value in enumerate(values)])
 
+    def add_set(self, name: str, count: str) -> None:
+        """Write one set with this many random members."""
+        members = (random.randbytes(40) for _ in range(int(count)))
+        self._write(name, [("SADD", _key("big", 0), *members)])
+
     def overwrite(self, name: str, times: str, size: str) -> None:
         """Write one key again and again, at a pace at which the server's timers run too."""
         for _ in range(int(times)):
