@@ -30,7 +30,7 @@ class BugReport(NamedTuple):
     error: BaseException | None  # None for an inconsistency, and for a count of repeats
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Repeats:
     """When a failure was last logged, and how often it has occurred since."""
 

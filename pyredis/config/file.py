@@ -158,7 +158,7 @@ def _lines(content: str) -> list[str]:
     return [decode(line) for line in split_lines(encode(content) + b" ")] if content else []
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Included:
     """A summary of the directives found in included files, for CONFIG REWRITE."""
 

@@ -16,7 +16,7 @@ Crash = Literal["segfault", "panic", "assert", "oom"]
 _NO_PROCESS = "ERR this server does not run in its own process"
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class MemoryUse:
     """The resident and the private (not shared) memory of the process, in bytes."""
 
@@ -24,7 +24,7 @@ class MemoryUse:
     private_bytes: int = 0
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class CpuUse:
     """CPU time in seconds: of the process, of its terminated children, and of its main thread."""
 

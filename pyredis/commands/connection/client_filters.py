@@ -47,7 +47,7 @@ _INVALID_ID: Final = "ERR client-id should be greater than 0"
 _FLAGS: Final = frozenset("OSMPxbtRBdcuAUreTIiEN")
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Filters:
     """The filters of one request."""
 

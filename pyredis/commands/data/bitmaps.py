@@ -454,7 +454,7 @@ def _combine(name: bytes, values: list[Bytes], size: int) -> bytearray:
 # Bit fields
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Step:
     """One operation of BITFIELD (GET, SET or INCRBY) on an integer inside a string."""
 

@@ -205,7 +205,7 @@ _AREA_OPTIONS: Final = {b"FROMMEMBER": 1, b"FROMLONLAT": 2, b"BYRADIUS": 2, b"BY
 _NO_STORE: Final = frozenset((b"WITHDIST", b"WITHHASH", b"WITHCOORD"))
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Query:
     """The parameters of a geospatial search, filled in as the arguments are parsed.
 

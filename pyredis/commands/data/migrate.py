@@ -100,7 +100,7 @@ def migrate(
     return OK
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Options:
     """The parsed options of MIGRATE."""
 

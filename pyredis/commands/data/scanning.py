@@ -19,7 +19,7 @@ from pyredis.protocol.resp import Error, Reply
 COUNT_DEFAULT: Final = 10
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class ScanOptions:
     """The parsed options of a scan. ``match`` and ``type`` are None if they filter nothing."""
 

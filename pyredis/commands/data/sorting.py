@@ -61,7 +61,7 @@ _STORE_KEY = (
 _NO_DOUBLE: Final = "ERR One or more scores can't be converted into double"
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Options:
     """The parsed options of SORT."""
 

@@ -158,7 +158,7 @@ def xreadgroup(ctx: Context, *args: bytes) -> Reply | Block:
     return request.wait((), again_ms)
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Reading:
     """The part of an XREADGROUP call that reads one stream."""
 

@@ -167,7 +167,7 @@ def _add(
     return reply
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _GivenId:
     """An ID argument of XADD other than ``*``. Only ``ms-*`` lacks a sequence number."""
 

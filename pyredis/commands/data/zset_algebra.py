@@ -66,7 +66,7 @@ _DIFF_COST: Final = (
 # Algebra
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Source:
     """An input set with its weight."""
 

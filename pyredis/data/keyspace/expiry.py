@@ -68,7 +68,7 @@ _STALE_WEIGHT: Final = 0.05
 _TTL_WEIGHT: Final = 0.02
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class _Cycle:
     """The limits of one cycle, and its counts so far."""
 

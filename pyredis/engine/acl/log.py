@@ -19,7 +19,7 @@ _GROUPING_WINDOW: Final = 10
 _GROUPED_MS: Final = 60_000
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class AclLogEntry:
     """One entry of ACL LOG: a denied command or a failed authentication."""
 

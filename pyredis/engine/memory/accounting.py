@@ -67,7 +67,7 @@ def entry_bytes(db: Database, key: bytes) -> int:
     return key_bytes(db, key) + type_of(value).memory_bytes(value)
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Totals:
     """The sums over the accounts of all databases. A full cache needs them after every write."""
 

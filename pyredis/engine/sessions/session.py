@@ -27,7 +27,7 @@ _QUEUE_BYTES: Final = 300  # approximate size of a client's entry in a key's wai
 _REPLY_BUFFER_BYTES: Final = 16 * 1024  # the buffer that Redis reserves for a client's replies
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Block:
     """The value that a command handler returns to block its client.
 
@@ -62,7 +62,7 @@ class Block:
         return self.on_timeout() if callable(self.on_timeout) else self.on_timeout
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Blocked:
     """The state of a blocked session: its command, what it waits for, and since when."""
 

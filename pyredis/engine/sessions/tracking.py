@@ -65,7 +65,7 @@ Mode = Literal["all", "optin", "optout", "bcast"]
 """The tracking mode, which determines the keys that a client is notified about."""
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Tracker:
     """One client's tracking options. ``redirect`` is the ID of the client to notify, or 0."""
 
@@ -86,7 +86,7 @@ class Tracker:
         return self.mode == "all"
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Prefix:
     """The clients registered for a BCAST prefix, and the keys modified since the last broadcast.
 

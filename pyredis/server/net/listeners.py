@@ -29,7 +29,7 @@ class ListenError(Exception):
         self.port = port
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Listener:
     """A socket that clients connect to."""
 
