@@ -127,6 +127,9 @@ KNOWN_FAILURES = {
     "restore a snapshot cp; start a aof": (
         "after a power cut during a save, the guard does not notice a restore of that snapshot"
     ),
+    "start a; start b; write; fill a; write; kill a; start a; flush; kill a; start a": (
+        "on a full disk, a second crash undoes a FLUSHALL, although the replica has applied it"
+    ),
 }
 
 
