@@ -40,7 +40,6 @@ def test_no_request_fails(shop: Path) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(400)
 def test_requests_fail_if_sessions_do_not_wait_for_the_failover(shop: Path, tmp_path: Path) -> None:
     service = shutil.copytree(shop, tmp_path / "examples" / "shop") / "checkout.js"
     service.write_text(service.read_text().replace("LIMIT_MS = 30000", "LIMIT_MS = 0"))

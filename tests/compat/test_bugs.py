@@ -76,7 +76,6 @@ def test_the_check_of_failovers_rejects_a_single_wrong_verdict(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(400)
 def test_the_search_finds_bugs_and_passes_the_corrected_versions() -> None:
     names = [each.name for each in PROGRAMS if each.home == "server"]
     selection = [f"--only={each}" for each in [*names, "fixed_node"]]

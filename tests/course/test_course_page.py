@@ -217,7 +217,6 @@ def test_a_pitfall_shows_both_runs_side_by_side(course: Open) -> None:
     assert "min-replicas-to-write not set" in page.locator(".variant").first.inner_text()
 
 
-@pytest.mark.timeout(400)
 def test_a_function_is_typed_fails_next_to_the_reference_and_passes(course: Open) -> None:
     page = course("#exercise/replica-choice")
     assert "not written yet" in grade(page)

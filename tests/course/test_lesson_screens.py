@@ -33,7 +33,6 @@ def test_the_first_run_of_figure_8_can_be_read_on_a_phone(browser: Any) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("size", SIZES)
 @pytest.mark.parametrize("address", ADDRESSES)
-@pytest.mark.timeout(400)
 def test_each_screen_shows_its_subject_and_can_be_read(
     browser: Any, address: str, size: str
 ) -> None:

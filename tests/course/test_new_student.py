@@ -29,7 +29,6 @@ def try_lines(page: Any, answer: str) -> str:
 
 
 @pytest.mark.parametrize("lesson", installed("lesson"), ids=lambda lesson: lesson["name"])
-@pytest.mark.timeout(400)
 def test_a_lesson_can_be_finished(browser: Any, lesson: Document) -> None:
     [task] = (block for block in lesson["blocks"] if block["type"] == "task")
     predictions = sum(block["type"] == "predict" for block in lesson["blocks"])

@@ -216,7 +216,6 @@ def test_a_longer_lesson_keeps_the_progress_before_its_change(page: Any, tmp_pat
     assert "Right predictions: 1 of 1." in page.inner_text(".end")
 
 
-@pytest.mark.timeout(400)
 def test_progress_of_the_last_release_opens(page: Any) -> None:
     stored = json.loads((Path(__file__).parent / "stored_progress.json").read_text("utf-8"))
     page.evaluate("(stored) => { Object.assign(localStorage, stored); }", stored)

@@ -79,7 +79,6 @@ def test_no_definition_covers_the_menu(sandbox: Open) -> None:
     assert not page.locator(".definitions").is_visible()
 
 
-@pytest.mark.timeout(400)
 def test_clicks_become_a_file_that_runs_on_real_processes(sandbox: Open, tmp_path: Path) -> None:
     page = sandbox(PAIR.replace("9s", "4.5s"))
     page.keyboard.press("Home")

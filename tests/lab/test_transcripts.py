@@ -290,7 +290,6 @@ def play(lines: list[str]) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("path", TRANSCRIPTS)
-@pytest.mark.timeout(400)
 def test_transcript(path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     # The warnings about the isolation of a submission differ by system.

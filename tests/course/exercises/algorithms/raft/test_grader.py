@@ -67,7 +67,6 @@ def test_a_mistake_breaks_its_rule(title: str) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("title", MINOR)
-@pytest.mark.timeout(400)
 def test_safe_and_working_code_gets_more_than_half_but_not_all(title: str) -> None:
     result = grade(EXERCISE, MISTAKES[title].source, explain=False)
     assert 5 < result["points"] < 10, result["checks"][-1]["message"]
