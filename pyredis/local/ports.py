@@ -2,8 +2,14 @@
 
 Ports are drawn from below the kernel's ephemeral range. A port that ``bind(0)`` returns could be
 taken by any outgoing connection before the server binds it, or while the server restarts.
+
+Other processes draw from the same range, as the workers of ``pytest -n`` do. A port looks free to
+them until its server has bound it, so each port has a lock: a UDP port that belongs to it. The
+kernel gives that to one socket only, and releases it when its process ends. Its number differs from
+the port's, so that ``lsof -i :PORT`` finds the server alone.
 """
 
+import contextlib
 import random
 import socket
 from collections import deque
@@ -15,14 +21,19 @@ from pyredis.protocol.nodes import BUS_PORT_OFFSET
 HOST: Final = "127.0.0.1"
 SENTINEL_PORT_OFFSET: Final = 20_000  # as between the default ports, 6379 and 26379
 EPHEMERAL_PORT_MIN: Final = 32_768
+RESERVED_MAX: Final = 64  # Each reservation takes a descriptor, and macOS allows only 256.
 _PORTS: Final = range(10_000, 32_000)
+_LOCK_OFFSET: Final = 32_768  # from a port to the UDP port that is its lock
 _ATTEMPTS: Final = 200
 _random: Final = random.SystemRandom()  # processes with the same seed must not draw the same ports
 _recent: Final[deque[int]] = deque(maxlen=4000)  # handed out, but perhaps not bound yet
+_locks: Final[deque[int]] = deque()  # the descriptors of the latest ports' locks
 
 
 def free_port(hosts: Collection[str] = (HOST,)) -> int:
-    """Return a free TCP port. It is not reserved, so another process may still take it.
+    """Return a free TCP port, and reserve it against the other callers of these functions.
+
+    A process keeps its latest 64 ports reserved. Any other program can still bind them.
 
     Args:
         hosts: The IPv4 addresses on which it must be free.
@@ -64,11 +75,30 @@ def can_bind(host: str, port: int = 0) -> bool:
     return True
 
 
+def reserve(ports: Collection[int], hosts: Collection[str] = (HOST,)) -> bool:
+    """Reserve all of these ports, or none if one is in use or reserved. Return whether they are."""
+    if any(port >= EPHEMERAL_PORT_MIN or port in _recent for port in ports):
+        return False
+    with contextlib.ExitStack() as stack:
+        locks = [stack.enter_context(socket.socket(type=socket.SOCK_DGRAM)) for _ in ports]
+        try:
+            for lock, port in zip(locks, ports, strict=True):
+                lock.bind((HOST, port + _LOCK_OFFSET))
+        except OSError:
+            return False
+        # This comes after the locks, since a probe could make the bind of a port's owner fail.
+        if not all(can_bind(host, port) for port in ports for host in hosts):
+            return False
+        _locks.extend(lock.detach() for lock in locks)
+    _recent.extend(ports)
+    while len(_locks) > RESERVED_MAX:
+        socket.close(_locks.popleft())
+    return True
+
+
 def _draw(hosts: Collection[str], offsets: tuple[int, ...]) -> int:
     for _ in range(_ATTEMPTS):
         first = _random.randrange(_PORTS.start, _PORTS.stop - offsets[-1])
-        ports = [first + offset for offset in offsets]
-        if all(port not in _recent and can_bind(host, port) for port in ports for host in hosts):
-            _recent.extend(ports)
+        if reserve([first + offset for offset in offsets], hosts):
             return first
     raise OSError(f"no port is free on {', '.join(hosts)}")

@@ -2,6 +2,7 @@
 
 import signal
 import socket
+import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -10,9 +11,19 @@ import pytest
 
 from pyredis import local
 from pyredis.local import NodeSpec, State, layout
-from pyredis.local.ports import EPHEMERAL_PORT_MIN, SENTINEL_PORT_OFFSET
+from pyredis.local.ports import EPHEMERAL_PORT_MIN, RESERVED_MAX, SENTINEL_PORT_OFFSET
 from pyredis.protocol.client.blocking import ResponseError, Target, TransportError, is_listening
 from pyredis.protocol.nodes import BUS_PORT_OFFSET, read_line
+from tests.support.systems import descriptors
+
+DRAW_FROM_EACH_PORT = """
+import contextlib, sys
+from pyredis.local import ports
+for port in map(int, sys.argv[1:]):
+    ports._PORTS = range(port, port + 1)
+    with contextlib.suppress(OSError):
+        print(ports.free_port())
+"""
 
 
 def test_ports_are_not_ephemeral_and_not_handed_out_twice() -> None:
@@ -24,6 +35,28 @@ def test_ports_are_not_ephemeral_and_not_handed_out_twice() -> None:
         ports += [port, port + BUS_PORT_OFFSET, port + SENTINEL_PORT_OFFSET]
     assert len(set(ports)) == len(ports)
     assert max(ports) < EPHEMERAL_PORT_MIN
+
+
+def test_another_process_does_not_get_a_port_that_is_not_bound_yet() -> None:
+    alone, node, group = local.free_port(), local.free_cluster_port(), local.free_group_port()
+    drawn = alone, node, node + BUS_PORT_OFFSET, group, group + SENTINEL_PORT_OFFSET
+    command = [sys.executable, "-c", DRAW_FROM_EACH_PORT, *map(str, drawn)]
+    assert subprocess.check_output(command, text=True) == ""
+
+
+def test_a_reserved_port_can_be_bound_without_any_socket_option() -> None:
+    port = local.free_port()
+    for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
+        with socket.socket(type=kind) as server:
+            server.bind((local.HOST, port))
+            assert server.getsockname() == (local.HOST, port)
+
+
+def test_reservations_hold_a_bounded_number_of_descriptors() -> None:
+    before = descriptors()
+    for _ in range(3 * RESERVED_MAX):
+        local.free_port()
+    assert descriptors() <= before + RESERVED_MAX
 
 
 def test_the_bus_port_of_a_single_server_is_not_ephemeral(tmp_path: Path) -> None:

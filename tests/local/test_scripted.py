@@ -195,8 +195,12 @@ def test_files_of_a_member_are_written_once(tmp_path: Path) -> None:
 
 
 def test_port_in_use_is_not_free(monkeypatch: pytest.MonkeyPatch) -> None:
-    with socket.create_server((local.HOST, 0)) as taken:
-        port = taken.getsockname()[1]
+    port = local.free_port()
+    with socket.create_server((local.HOST, port)):
+        # The port's reservation must end, or that alone would keep it from being drawn.
+        for _ in range(ports.RESERVED_MAX):
+            local.free_port()
+        monkeypatch.setattr(ports, "_recent", [])
         monkeypatch.setattr(ports, "_PORTS", range(port, port + 1))
         with pytest.raises(OSError, match=r"no port is free on 127\.0\.0\.1$"):
             local.free_port()

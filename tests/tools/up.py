@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from pyredis.local import free_group_port
-from pyredis.local.ports import SENTINEL_PORT_OFFSET, can_bind
+from pyredis.local.ports import SENTINEL_PORT_OFFSET, reserve
 from pyredis.protocol.client.blocking import Client, Target
 from pyredis.protocol.nodes import BUS_PORT_OFFSET
 from pyredis.tools import cli
@@ -90,7 +90,7 @@ def consecutive_ports(count: int) -> int:
     while True:
         first = free_group_port()
         starts = first, first + BUS_PORT_OFFSET, first + SENTINEL_PORT_OFFSET
-        if all(can_bind(HOSTS[0], start + index) for start in starts for index in range(count)):
+        if reserve([start + index for start in starts for index in range(1, count)]):
             return first
 
 

@@ -22,7 +22,7 @@ from pyredis.lab.scenario.actions.network import NetworkAction
 from pyredis.lab.scenario.actions.process import Start
 from pyredis.local import WaitTimeoutError, free_port, wait_until
 from pyredis.local.addresses import ANY_ADDRESS
-from pyredis.local.ports import EPHEMERAL_PORT_MIN
+from pyredis.local.ports import reserve
 from pyredis.tools.console import ToolError
 from pyredis.tools.up import control, kept, production
 from pyredis.tools.up.layout import (
@@ -332,10 +332,11 @@ def _on_free_ports(group: Description) -> Description:
     """Return the same group on random free ports. Raises ToolError."""
     with contextlib.suppress(OSError):
         for _ in range(PORTS_TRIED):
-            moved = group.on_port(free_port())
+            first = free_port()
+            moved = group.on_port(first)
             layout = moved.layout()
-            highest = max(port for node in layout.nodes for port in ports_of(node))
-            if highest < EPHEMERAL_PORT_MIN and not address_in_use(layout):
+            others = {port for node in layout.nodes for port in ports_of(node)} - {first}
+            if reserve(others) and not address_in_use(layout):
                 return moved
     raise ToolError("No free ports were found; choose one with --port")
 

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 import pyredis
 from pyredis.local import HOST, Process, StartError, free_port
-from pyredis.local.ports import EPHEMERAL_PORT_MIN, can_bind
+from pyredis.local.ports import can_bind, reserve
 from pyredis.protocol.client.blocking import Connection, Target, is_listening
 from pyredis.tools.up.events import Event
 from pyredis.tools.up.group import POLL_S, WatchedGroup
@@ -81,9 +81,10 @@ class Companions:
 
     def _port(self, usual: int, host: str = HOST) -> int:
         port = usual + self._group.layout.nodes[0].port - _USUAL_PORT
-        while port in self._taken or port >= EPHEMERAL_PORT_MIN or not can_bind(host, port):
+        if not reserve([port], [host]):
             port = free_port([host])
-        self._taken.add(port)
+        while port in self._taken:
+            port = free_port([host])
         return port
 
     def start(self) -> None:
