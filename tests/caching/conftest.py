@@ -24,6 +24,7 @@ def end_background_jobs(monkeypatch):
     monkeypatch.setattr(runtime.Scheduler, "__init__", register)
     yield
     for scheduler in schedulers:
+        scheduler.later = lambda _seconds, _job: None  # A running job may schedule its retry.
         scheduler.clear()
 
 
