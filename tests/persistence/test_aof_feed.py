@@ -95,6 +95,13 @@ def test_timestamps_are_annotated_once_per_second() -> None:
     assert written(sim).startswith(b"#TS:")
 
 
+def test_a_timestamp_is_the_first_line_and_the_position_precedes_the_commands() -> None:
+    sim = server(aof_timestamp_enabled="yes")
+    sim("SET", "a", 1)
+    first, second, third, *_ = sim.disk.files()[INCREMENT].splitlines()
+    assert (first[:4], second[:5], third) == (b"#TS:", b"#POS:", b"*2")
+
+
 # Durability
 
 

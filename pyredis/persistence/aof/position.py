@@ -67,7 +67,9 @@ class PositionAnnotations:
                 # If a power cut tears this batch, what is left must count in the new history. That
                 # holds without a stream too, since a replica may copy the data before the fsync.
                 start = position.forks[0][1] if position.forks else 0
-                buffer.insert(0, annotation(position._replace(offset=start)))
+                # A timestamp stays first, since a file of Redis begins with it.
+                at = 1 if buffer[0].startswith(b"#TS:") else 0
+                buffer.insert(at, annotation(position._replace(offset=start)))
             buffer.append(annotation(position))
         else:
             buffer.append(b"#AT:%d\r\n" % position.offset)
